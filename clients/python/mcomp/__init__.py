@@ -26,7 +26,8 @@ from ._data.calls import Committed, Swap
 from ._data.locks import Lock, LockHolder, LockState
 from ._data.regions import RegionInfo
 from ._data.watch_state import Change, ChangeKind
-from ._structures.dicts import Allowance, Dictionary, Limiter
+from ._structures.dict_ops import Allowance, Entry
+from ._structures.dicts import Dictionary, Limiter
 from ._structures.jobs import Job, Queue
 from ._structures.logs import Log, LogEntry, LogState
 from ._structures.values import Serializer
@@ -49,9 +50,9 @@ if TYPE_CHECKING:
 __version__ = VERSION
 __all__ = [
     "Aborted", "Allowance", "AlreadyExists", "CallInfo", "Change", "ChangeKind", "Closed", "Committed", "CompareFailed", "Config", "ConfigError", "Conflict",
-    "ConnectedUser", "DataLoss", "Diagnosis", "Dictionary", "Endpoint", "Error", "FailedPrecondition", "Grid", "Hook", "hooks", "InvalidArgument", "Job",
-    "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch", "NodeConfig",
-    "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
+    "ConnectedUser", "DataLoss", "Diagnosis", "Dictionary", "Endpoint", "Entry", "Error", "FailedPrecondition", "Grid", "Hook", "hooks", "InvalidArgument",
+    "Job", "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch",
+    "NodeConfig", "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
     "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Schedule", "Serializer", "Snapshot", "SnapshotHeader",
     "Span", "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "Worker", "WriteMap"]
 

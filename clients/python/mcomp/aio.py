@@ -48,9 +48,9 @@ from ._snapshots import files as snapshots
 from ._snapshots import restore as restoring
 from ._snapshots.files import SnapshotFile, SnapshotList, SnapshotRef
 from ._snapshots.restore import Restored
+from ._structures.aio_dicts import AsyncDictMixin
 from ._structures.aio_jobs import AsyncQueueMixin
 from ._structures.aio_workers import AsyncWorkerMixin
-from ._structures.dicts import AsyncDictMixin
 from ._structures.leases import has_jobs, is_failing, return_jobs
 from ._structures.logs import AsyncLogMixin
 from ._structures.placement import grow_region

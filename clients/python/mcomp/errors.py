@@ -224,7 +224,8 @@ class StepRefused(CompareFailed):
     def __init__(self, text: str, *, step: int, reason: str, **more: Any) -> None:
         super().__init__(text, **more)
         self.step = step  #: which: the first change of a dictionary or queue is 0
-        #: "present", "absent": there is such a key, or none. "job_lost": the job is done, or another worker's. "full", "type", "range": as the message says
+        #: "present", "absent": there is such a key, or none. "version": the entry has another. "job_lost": the job is done, or another worker's.
+        #: "full", "type", "range": as the message says
         self.reason = reason
 
 

@@ -18,7 +18,7 @@ from lib.waiting import PATIENCE_S
 import mcomp
 from mcomp._base import wire
 from mcomp import aio
-from mcomp._structures.dicts import DictOps
+from mcomp._structures.dict_ops import DictOps
 from mcomp._structures.values import encode
 
 PAGE = support.ROOT / "docs" / "use" / "dictionaries.md"

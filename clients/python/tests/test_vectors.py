@@ -62,6 +62,12 @@ class Frames(unittest.TestCase):
             elif answer.kind == wire.MULTI:
                 full.multi.data.extend(map(bytes, answer.data))
                 full.multi.SetInParent()
+            elif answer.kind == wire.DICT_GET_MANY:
+                full.dict_get_many.SetInParent()
+                try:
+                    full.dict_get_many.MergeFromString(bytes(answer.data[0]))
+                except DecodeError:
+                    return "malformed"
             else:
                 full.write.SetInParent()
         return json_format.MessageToDict(full)

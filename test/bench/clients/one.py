@@ -17,10 +17,16 @@ from typing import Any
 WARM = 3000  # warm-up calls, which are not counted
 ENTRIES, SLOTS = 100000, 1000
 ENTRY, VALUE = b"x" * 100, b"x" * 64
+BATCH, BATCH_KEYS = 100, [f"key:{number:012}" for number in range(10000)]
 
 
 def key() -> str:
     return f"key:{random.randrange(ENTRIES):012}"
+
+
+def batch_keys() -> list[str]:
+    start = random.randrange(len(BATCH_KEYS) - BATCH + 1)
+    return BATCH_KEYS[start:start + BATCH]
 
 
 def random_slot() -> int:
@@ -37,6 +43,7 @@ def mcomp_calls(grid: Any, texts: Any, values: Any, numbers: Any) -> dict[str, C
         return numbers.transaction().add(8 * one, -1).add(8 * other, 1).commit()
 
     return {"get": lambda: texts.get(key()), "put": lambda: texts.put(key(), ENTRY),
+            "get_many": lambda: texts.get_many(batch_keys()), "put_many": lambda: texts.put_many(dict.fromkeys(batch_keys(), ENTRY)),
             "read": lambda: values.read(64 * random_slot(), 64), "write": lambda: values.write(64 * random_slot(), VALUE),
             "add": lambda: numbers.fetch_add(8 * random_slot(), 1), "transaction": move}
 
@@ -47,6 +54,7 @@ def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
         return server.pipeline().incrby(f"number:{one}", -1).incrby(f"number:{other}", 1).execute()
 
     return {"get": lambda: server.get(key()), "put": lambda: server.set(key(), ENTRY),
+            "get_many": lambda: server.mget(batch_keys()), "put_many": lambda: server.mset(dict.fromkeys(batch_keys(), ENTRY)),
             "read": lambda: server.get(f"value:{random_slot()}"), "write": lambda: server.set(f"value:{random_slot()}", VALUE),
             "add": lambda: server.incrby(f"number:{random_slot()}", 1), "transaction": move}
 
@@ -54,19 +62,19 @@ def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
 class Stopwatch:
     """Counts calls and decides when to stop."""
 
-    def __init__(self, seconds: float) -> None:
-        self.seconds, self.numbers, self.took = seconds, itertools.count(1), list[int]()
+    def __init__(self, seconds: float, warm: int = WARM) -> None:
+        self.seconds, self.warm, self.numbers, self.took = seconds, warm, itertools.count(1), list[int]()
         self.start = self.end = self.cpu_start = 0
 
     def record(self, start: int) -> bool:
         """Record a completed call. Returns True if another call should be made."""
         now = time.perf_counter_ns()
         number = next(self.numbers)
-        if number > WARM:
+        if number > self.warm:
             self.took.append(now - start)
-        elif number == WARM:
+        elif number == self.warm:
             self.start, self.end, self.cpu_start = now, now + int(self.seconds * 1e9), time.process_time_ns()
-        return number < WARM or now < self.end
+        return number < self.warm or now < self.end
 
     def report(self) -> None:
         took, count = time.perf_counter_ns() - self.start, len(self.took)

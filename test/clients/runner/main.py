@@ -6,6 +6,7 @@ import asyncio
 import functools
 import inspect
 import json
+import math
 import sys
 from typing import Any
 
@@ -61,10 +62,17 @@ class Runner:
         self.grids = grids
         self.jobs: dict[str, Any] = {}  # the job last taken from each queue
         self.numbers: dict[str, int] = {}  # the number that push_unique last got from each queue
+        self.version = 0  # from the last entry()
         self.open = functools.cache(lambda grid, kind, name, **options: getattr(grids[grid], kind)(name, **options))
 
     def dict(self, step: Step) -> Any:
         return self.open(step["grid"], "cache" if step.get("cache") else "dict", step["name"], nodes=step.get("nodes", 1))
+
+    def limiter(self, step: Step) -> Any:
+        return self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False))
+
+    def if_version(self, step: Step) -> Any:
+        return self.version if step.get("if_version") else None
 
     def queue(self, step: Step) -> Any:
         return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=TIMEOUT_S)
@@ -83,7 +91,8 @@ class Runner:
 
     def op_put(self, step: Step, txn: Any = None) -> Any:
         return self.call(txn, self.dict(step), "put", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
-                         if_absent=step.get("if_absent", False), if_present=step.get("if_present", False))
+                         if_absent=step.get("if_absent", False), if_present=step.get("if_present", False), if_version=self.if_version(step),
+                         keep_expiry=step.get("keep_expiry", False))
 
     async def op_get(self, step: Step) -> Any:
         value = await resolve(self.dict(step).get(untag(step["key"]), ...))
@@ -92,12 +101,41 @@ class Runner:
     def op_pop(self, step: Step) -> Any:
         return self.dict(step).pop(untag(step["key"]))
 
-    async def op_remove(self, step: Step, txn: Any = None) -> Any:
-        entries, key = self.dict(step), untag(step["key"])
-        return self.call(txn, entries, "remove", key) if txn or hasattr(entries, "remove") else entries.pop(key, ...) is not ...
+    def op_remove(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.dict(step), "delete", untag(step["key"]), if_version=self.if_version(step))
 
-    async def op_add(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.dict(step), "add", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"))
+    def op_check(self, step: Step, txn: Any) -> Any:
+        return txn.check(self.dict(step), untag(step["key"]), self.version)
+
+    def op_add(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.dict(step), "add", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
+                         if_present=step.get("if_present", False))
+
+    async def op_entry(self, step: Step) -> Any:
+        entry = await resolve(self.dict(step).entry(untag(step["key"])))
+        self.version = entry.version if entry else 0
+        return required(entry).value
+
+    def op_double(self, step: Step) -> Any:
+        return self.dict(step).modify(untag(step["key"]), lambda value: 1 if value is None else 2 * value)
+
+    async def op_ttl(self, step: Step) -> Any:
+        left = await resolve(self.dict(step).ttl(untag(step["key"])))
+        return -1 if left is None else math.ceil(left / 3600)
+
+    def op_persist(self, step: Step) -> Any:
+        return self.dict(step).persist(untag(step["key"]))
+
+    async def op_get_many(self, step: Step) -> Any:
+        keys = untag(step["keys"])
+        found = await resolve(self.dict(step).get_many(keys))
+        return [[found[key]] if key in found else [] for key in keys]
+
+    def op_put_many(self, step: Step) -> Any:
+        return self.dict(step).put_many(zip(untag(step["keys"]), untag(step["values"])), expire=seconds(step, "expire_ms"))
+
+    def op_remove_many(self, step: Step) -> Any:
+        return self.dict(step).delete_many(untag(step["keys"]))
 
     async def op_renew(self, step: Step) -> Any:
         return required(await resolve(self.dict(step).renew(untag(step["key"]), seconds(step, "expire_ms"))))
@@ -107,15 +145,20 @@ class Runner:
         return entries.count() if hasattr(entries, "count") else len(entries)
 
     async def op_items(self, step: Step) -> Any:
-        return list(await resolve(self.dict(step).items()))
+        entries = self.dict(step)
+        return list(await resolve(entries.scan(untag(step["prefix"])) if "prefix" in step else entries.items()))
 
     def op_clear(self, step: Step) -> Any:
         return self.dict(step).clear()
 
     async def op_allow(self, step: Step) -> Any:
-        limiter = self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False))
-        answer = await resolve(limiter.allow(untag(step["key"]), step.get("count", 1)))
-        return [answer.allowed, answer.left]
+        return (await resolve(self.limiter(step).allow(untag(step["key"]), step.get("count", 1))))[:2]
+
+    async def op_peek(self, step: Step) -> Any:
+        return (await resolve(self.limiter(step).peek(untag(step["key"]), step.get("count", 1))))[:2]
+
+    def op_reset_limit(self, step: Step) -> Any:
+        return self.limiter(step).reset(untag(step["key"]))
 
     async def op_push(self, step: Step, txn: Any = None) -> None:
         await resolve(self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0))

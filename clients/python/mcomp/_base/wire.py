@@ -241,6 +241,7 @@ def resolve_request(number: int, timeout_ms: int, name: bytes, want_answer: bool
 # ---- responses ----
 
 _OK = {kind: b"\x10\x01" + varint(kind << 3 | 2) for kind in RESULTS}  # status and tag of the result
+_BATCH_HEAD_BYTES = ID_BYTES + len(_OK[DICT_GET_MANY])
 _COMMITTED = b"\x08\x01"  # TransactionResult.outcome
 
 
@@ -276,14 +277,17 @@ def take_step(data: bytearray, end: int, number: int) -> bytes | None:
 
 
 def take_result(data: bytearray, end: int, number: int, kind: int) -> Any:
-    """The message of the result, if all there is up to `end` is an OK answer of this kind, as nodes send it; else None."""
+    """The message of the result, if all there is up to `end` is an OK answer of this kind, as nodes send it; else None. A DictGetManyResult is
+    returned unparsed."""
     usual = _id(number) + _OK[kind]
     size, at = take_varint(data, 0, end)
     if at < 0 or at + size != end or not data.startswith(usual, at):
         return None
     size, at = take_varint(data, at + len(usual), end)
     try:
-        return RESULTS[kind].FromString(bytes(data[at:end])) if 0 < at == end - size else None
+        if not 0 < at == end - size:
+            return None
+        return bytes(data[at:end]) if kind == DICT_GET_MANY else RESULTS[kind].FromString(bytes(data[at:end]))
     except (DecodeError, UnicodeDecodeError):
         return None
 
@@ -294,8 +298,8 @@ class Answer(NamedTuple):
     id: int
     status: int
     kind: int  # number of the result's field; 0: none
-    data: Sequence[Buffer]  # of a Read and a Multi what was read, valid as long as the buffer it came in
-    full: Any  # the message, unless it is an OK answer to a Read, a Write or a Multi in its usual shape
+    data: Sequence[Buffer]  # of a Read, a Multi and a DictGetMany what was read, valid as long as the buffer it came in
+    full: Any  # the message, unless it is an OK answer to a Read, a Write, a Multi or a DictGetMany in its usual shape
 
 
 def _peek(data: Buffer, at: int, end: int) -> tuple[int, int, int, int] | None:
@@ -334,6 +338,15 @@ def _data_fields(data: memoryview, at: int, end: int) -> list[memoryview] | None
     return found
 
 
+def _peek_batch(view: memoryview, at: int, end: int) -> Answer | None:
+    """Returns an OK response to DictGetMany in its usual shape, with the unparsed result as its data. Returns None for anything else."""
+    number, after_id = take_varint(view, at + 1, end)
+    if view[at] != 0x08 or after_id != at + ID_BYTES or view[after_id:at + _BATCH_HEAD_BYTES] != _OK[DICT_GET_MANY]:
+        return None
+    size, begin = take_varint(view, at + _BATCH_HEAD_BYTES, end)
+    return Answer(number, Status.OK, DICT_GET_MANY, (view[begin:end],), None) if 0 < begin == end - size else None
+
+
 def decode(data: Buffer, at: int, end: int) -> Answer:
     """Take a message apart. Raises Malformed."""
     view = memoryview(data)
@@ -342,6 +355,10 @@ def decode(data: Buffer, at: int, end: int) -> Answer:
         fields = _data_fields(view, head[2], end)
         if fields is not None and (head[1] == MULTI or len(fields) == (head[1] == READ)):
             return Answer(head[0], Status.OK, head[1], fields, None)
+    if end - at > _BATCH_HEAD_BYTES and view[at + _BATCH_HEAD_BYTES - 2] == _OK[DICT_GET_MANY][2]:
+        batch = _peek_batch(view, at, end)
+        if batch is not None:
+            return batch
     full = parse(Response, bytes(view[at:end]))
     name = full.WhichOneof("result")
     kind = Response.DESCRIPTOR.fields_by_name[name].number if name else 0

@@ -50,7 +50,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 SESSIONS_MAX = 64
 OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade", "_patient", "_lost", "_waiting", "_lock",
-              "_turns")  # of a grid in each process
+              "_turns", "_pool")  # of a grid in each process
+POOLS_MAX = 16  # a process keeps the connections for this many Grid objects of other processes
 LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
 
 
@@ -88,6 +89,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     _watches: set[weakref.ref[Watch]]
     _locker: Locker | None
+    _pool: Grid | None = None  # if this grid was unpickled from another process, the grid whose connections it uses
 
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
@@ -116,10 +118,10 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         return cls(fetch_config(Url(addresses), files, options), ca=files[0], cert=cert, key=key, **options)
 
     @classmethod
-    def _from_options(cls, options: Options) -> Grid:
+    def _from_options(cls, options: Options, max_sessions: int = 1) -> Grid:
         """Returns a grid with connections of its own. The options may be those of either interface."""
         grid = cls.__new__(cls)
-        grid.__setstate__({"_options": options, "config": options.config, "_max_sessions": 1})
+        grid.__setstate__({"_options": options, "config": options.config, "_max_sessions": max_sessions})
         return grid
 
     def _open_blocking_copy(self) -> Grid:
@@ -417,11 +419,16 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
     # ---- sessions ----
 
     def __getstate__(self) -> dict[str, Any]:
-        """Pickled or copied it is a grid of the same configuration, with connections of its own."""
-        return {name: value for name, value in vars(self).items() if name not in OF_ITS_OWN}
+        """A copy is a grid of the same configuration, with connections of its own. All copies of a grid that another process unpickles share one set of
+        connections there, so that a pool's worker does not connect for each task. Locks and jobs are not copied."""
+        return {**{name: value for name, value in vars(self).items() if name not in OF_ITS_OWN}, "_pid": os.getpid()}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
+        if vars(self).pop("_pid", os.getpid()) != os.getpid():
+            self._pool = _find_pool(self)
+            self._pool.config._record_growth(self.config.total_nodes, self.config.added_nodes)  # a pickled handle may point to an added node
+            self._options, self.config = self._pool._options, self._pool.config
         self._begin()
 
     def __del__(self) -> None:
@@ -573,6 +580,8 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
                 held[0] = None
 
     def _run(self, call: Call[T], timeout: Duration | None) -> T:
+        if self._pool is not None and not self._closed:
+            return self._pool._run(call, timeout)
         if self._options.hooks and not call.is_told:
             with HookScope.for_call(self._options.hooks, self.config, call):
                 return self._run(call, timeout)
@@ -601,6 +610,20 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
                     turn.over = True  # in nobody's way any more, even if the next line is interrupted
                     self._turns.leave(turn)
         return call.value(op)
+
+
+_pools: dict[bytes, Grid] = {}  # by Options.origin, the oldest first
+
+
+def _find_pool(grid: Grid) -> Grid:
+    """Returns the grid that holds this process's connections for all unpickled copies of the same grid."""
+    origin = grid._options.origin
+    pool = _pools.get(origin)
+    if pool is None:
+        pool = _pools.setdefault(origin, Grid._from_options(grid._options, grid._max_sessions))
+        for old in list(_pools)[:-POOLS_MAX]:
+            _pools.pop(old, None)  # its connections close when the last copy is garbage collected
+    return pool
 
 
 class _Held(list["_Session | None"]):

@@ -46,7 +46,6 @@ class Options:
 
     def __init__(self, config: ConfigSource, timeout: Duration | None, connect_timeout: Duration | None, client_name: str | None, files: Files,
                  same_memory: bool = False, retry_writes: bool = False, grid_hooks: Iterable[Hook] = ()) -> None:
-        timeout, connect_timeout = to_seconds(timeout), to_seconds(connect_timeout)
         url = find_url(config)
         if url is not None:
             from .discover import fetch_config
@@ -58,7 +57,7 @@ class Options:
             from .discover import fetch_config
             given = {"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name}
             config = fetch_default_config(lambda default_url: fetch_config(default_url, files, given))
-        connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else connect_timeout
+        connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else to_seconds(connect_timeout)
         if not connect_timeout > 0:
             raise InvalidArgument(f"connect_timeout {connect_timeout} is not a number of seconds above 0")
         self.config = config if isinstance(config, Config) else Config.load(config)
@@ -70,6 +69,7 @@ class Options:
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes = retry_writes
+        self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = named.DirectoryGuard(self.config) if self.config.segment_size else None
         self.hooks = (*hooks, *grid_hooks)
         self.identity: Identity | None = None

@@ -17,6 +17,7 @@ class NodeHello(NamedTuple):
     segment_id: int
     local_reads: int
     migration: int
+    max_message: int
 
 
 class ServerAddress:

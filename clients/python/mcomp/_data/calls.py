@@ -12,6 +12,7 @@ from .._base import diagnostics as look
 from .._base import wire
 from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from .._base.status import NodeStatus, PreparedTransaction
+from .._base.units import Duration, to_seconds
 from .._conn.ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeOp
 from .._txn.plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
 from .._txn.transact import Run
@@ -283,11 +284,11 @@ class Items:
             self._range(COMPARE, address, len(expected), expected)
         return self
 
-    def _commit(self, attempts: int, wait: float = 0.0) -> Call[Committed]:
+    def _commit(self, attempts: int, wait: Duration = 0.0) -> Call[Committed]:
         plan = Plan(self._config, self._items)
         call = run_plan(plan, _committed, attempts)
         if wait:
-            plan.wait(wait)
+            plan.wait(to_seconds(wait))
             call.waits = plan.wait_ms > 0
         return call
 

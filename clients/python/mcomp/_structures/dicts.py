@@ -1,194 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries, caches and rate limiters. A node executes each operation on an entry atomically; see docs/use/dictionaries.md.
-
-Operations are generators of calls, so that the blocking and the asyncio interface share them.
-"""
+"""The blocking interface of dictionaries, caches and rate limiters. dict_ops.py and batches.py have the operations."""
 from __future__ import annotations
 
-import zlib
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, MutableMapping
-from collections.abc import ItemsView, ValuesView
-from typing import Any, NamedTuple
+from collections.abc import ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
+from typing import Any, Callable
 
-from .._base import wire
-from .._data.regions import DICT_PREFIX, Steps
-from ..errors import FailedPrecondition, InvalidArgument, KeyNotFound, NotFound
-from .layout import HASHES
-from .parts import RANGE, Refused, Structure, check_integer, milliseconds
-from .requests import part_request
-from .values import decode, decode_text, encode, pack
+from .._base.units import Duration, Size
+from .._data.regions import Steps
+from ..errors import KeyNotFound
+from . import batches
+from .batches import Pairs
+from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
+from .values import Serializer
+from .waits import back_off
 
-MISSING: Any = object()
-KEY_BYTES_MAX = 1024
-LIMIT_MAX = (1 << 32) - 1  # largest limit or count of a limiter
-PARTITIONED_NAME_MAX = 55  # limit for the name of a partitioned dictionary, in characters
-
-
-def parse_node_count(nodes: int | str, grid_nodes: int) -> int:
-    """Validates the ``nodes`` argument, and returns it as a number."""
-    if nodes == "all":
-        return grid_nodes
-    if not isinstance(nodes, int) or not 1 <= nodes <= grid_nodes:
-        raise InvalidArgument(f"nodes={nodes!r}: use 1 to {grid_nodes}, which the grid has, or 'all'")
-    return nodes
-
-
-class Allowance(NamedTuple):
-    """The result of :meth:`Limiter.allow`. It is truthy if the request was allowed."""
-
-    allowed: bool  #: if false, nothing was counted
-    left: int  #: how many more are allowed right now
-    retry_after: float  #: seconds until the request would be allowed, unless others use up the quota first
-
-    def __bool__(self) -> bool:
-        return self.allowed
-
-
-# ---- shared by both interfaces ----
-
-class ScanRange(NamedTuple):
-    """Keys that a scan has yet to return: those with hashes from `first` to `last`, from the cursor on."""
-
-    first: int = 0
-    last: int = HASHES - 1
-    cursor: int = 0
-
-
-class DictOps(Structure):
-    """The operations on a dictionary, which is opened on first use."""
-
-    def __init__(self, grid: Any, name: str, cache: bool, size: int | str | None, expire: float | None, keys: type, nodes: int | str = 1) -> None:
-        if keys not in (str, bytes):
-            raise TypeError("keys are str or bytes")
-        self.nodes = 1 if nodes == 1 else parse_node_count(nodes, grid.config.nodes)
-        if self.nodes > 1 and len(name) > PARTITIONED_NAME_MAX:
-            raise InvalidArgument(f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters")
-        super().__init__(grid, DICT_PREFIX, name, size, {"dict": {"cache": cache, "parts": self.nodes}})
-        self.cache, self.keys, self.expire_ms = cache, keys, milliseconds(expire)
-
-    def key(self, key: Any) -> bytes:
-        """Return the key as it is stored. A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8."""
-        if not isinstance(key, self.keys) and not (isinstance(key, bytes) and isinstance(decode_text(key), bytes)):
-            raise TypeError(f"keys of {self.name} are {self.keys.__name__}, not {type(key).__name__}")
-        found: bytes = key.encode() if isinstance(key, str) else key  # type: ignore[assignment]
-        if len(found) > KEY_BYTES_MAX:  # a huge key would make the node close the connection
-            raise InvalidArgument(f"a key of {len(found)} bytes: keys have 1 to {KEY_BYTES_MAX}")
-        return found
-
-    def decode_key(self, key: bytes) -> Any:
-        """Converts a stored key to the type that the application uses."""
-        return decode_text(key) if self.keys is str else key
-
-    def check_state(self, found: Any) -> Any:
-        if not found.HasField("dict"):
-            raise FailedPrecondition(f"{self.region} holds no dictionary")
-        if found.dict.options.cache != self.cache:
-            raise FailedPrecondition(f"{self.name} is a cache: open it with grid.cache()" if found.dict.options.cache else
-                                     f"{self.name} is a dictionary and no cache: open it with grid.dict()")
-        return found.dict
-
-    # ---- operations ----
-
-    def get(self, key: Any, default: Any) -> Steps[Any]:
-        """Returns the key's value, or `default`."""
-        stored = self.key(key)
-        found = yield from self.query(wire.DICT_GET, wire.field(b"\x12", stored), key=stored)
-        return decode(found.entry.value) if found.HasField("entry") else default
-
-    def put(self, key: Any, value: Any, expire: float | None, if_absent: bool = False, if_present: bool = False) -> Steps[bool]:
-        """Stores a value. Returns false if the condition did not hold."""
-        expire_ms = self.expire_ms if expire is None else milliseconds(expire)
-        stored = self.key(key)
-        message = wire.field(b"\x0a", stored) + wire.field(b"\x12", pack(value))
-        if expire_ms:
-            message += b"\x18" + wire.varint(expire_ms)
-        try:
-            yield from self.step("dict_put", message + (b"\x28\1" if if_present else b"\x20\1" if if_absent else b""), key=stored)
-        except Refused:
-            return False
-        return True
-
-    def set_default(self, key: Any, default: Any) -> Steps[Any]:
-        """Returns the key's value, after storing `default` if the key is absent."""
-        while True:
-            found = yield from self.get(key, MISSING)
-            if found is not MISSING:
-                return found
-            if (yield from self.put(key, default, None, if_absent=True)):
-                return decode(wire.MESSAGES["mcomp.v1.Value"](**encode(default)))
-
-    def add(self, key: Any, delta: float, expire: float | None) -> Steps[Any]:
-        """Adds to the key's number, and returns the sum."""
-        value = encode(delta)
-        if not value.keys() & {"integer", "real"}:
-            raise TypeError(f"{delta!r} is not a number")
-        expire_ms = self.expire_ms if expire is None else milliseconds(expire)
-        try:
-            found = yield from self._change("dict_add", key, expire_ms=expire_ms, **value)
-        except Refused as error:
-            if error.refusal == RANGE:
-                raise InvalidArgument(f"the sum at {key!r} does not fit into 64 bits; nothing was changed") from None
-            raise TypeError(f"the value at {key!r} is not of the type {type(delta).__name__}; nothing was changed") from None
-        return decode(found.sum)
-
-    def renew(self, key: Any, expire: float | None) -> Steps[Any]:
-        """Resets the key's expiry. Returns its value, or None if it is absent."""
-        found = yield from self._change("dict_renew", key, expire_ms=self.expire_ms if expire is None else milliseconds(expire))
-        return decode(found.entry.value) if found.found else None
-
-    def pop(self, key: Any, default: Any) -> Steps[Any]:
-        """Removes the key and returns its value."""
-        found = yield from self._change("dict_remove", key, want_before=True)
-        if found.found:
-            return decode(found.entry.value)
-        if default is MISSING:
-            raise KeyNotFound(key)
-        return default
-
-    def remove(self, key: Any) -> Steps[bool]:
-        """Removes the key. Returns true if it existed."""
-        found: bool = (yield from self._change("dict_remove", key)).found
-        return found
-
-    def scan_page(self, pending: list[ScanRange], only_keys: bool) -> Steps[list[tuple[Any, Any]]]:
-        """Returns a page of entries from the last range in `pending`, and replaces that range with what remains of it. The halves of a split part keep its
-        slots, so both continue at the same cursor."""
-        first, last, cursor = pending[-1]
-        while True:
-            layout = self.layout or (yield from self.get_layout())
-            part = layout.part_at(first)
-            try:
-                found = yield part_request(self.grid.config, part, wire.DICT_SCAN, {"from": cursor, "only_keys": only_keys})
-                break
-            except NotFound:
-                self.forget(layout, part)
-        pending.pop()
-        if part.last < last:
-            pending.append(ScanRange(part.last + 1, last, cursor))
-        if found.next:
-            pending.append(ScanRange(first, min(last, part.last), found.next))
-        entries = found.entries
-        if part.first < first or part.last > last:  # a restore has undone a split
-            entries = [one for one in entries if first <= zlib.crc32(one.key) <= last]
-        return [(self.decode_key(one.key), None if only_keys else decode(one.value)) for one in entries]
-
-    def _change(self, kind: str, key: Any, **fields: Any) -> Steps[Any]:
-        stored = self.key(key)
-        return (yield from self.step(kind, {"key": stored, **fields}, key=stored))
-
-    def allow(self, key: Any, count: int, limit: int, per: float, strict: bool) -> Steps[Allowance]:
-        """Counts `count` requests against the key's rate limit, if it allows them."""
-        check_integer(limit, "limit", LIMIT_MAX)
-        check_integer(count, "count", LIMIT_MAX)
-        try:
-            found = yield from self._change("dict_allow_strict" if strict else "dict_allow", key, count=count, limit=limit, period_ms=milliseconds(per))
-        except Refused:
-            raise TypeError(f"the value at {key!r} of {self.name} does not belong to a limiter; nothing was changed") from None
-        one = found.allowance
-        return Allowance(one.allowed, one.left, one.retry_after_ms / 1000)
-
-
-# ---- blocking interface ----
 
 class _Items(ItemsView[Any, Any]):
     _mapping: Dictionary
@@ -236,7 +61,7 @@ class Dictionary(MutableMapping[Any, Any]):
             raise KeyNotFound(key)
 
     def __contains__(self, key: object) -> bool:
-        return self._run(self._entries.get(key, MISSING)) is not MISSING
+        return self._run(self._entries.fetch(key)) is not None
 
     def __len__(self) -> int:
         """Return the number of entries, excluding expired ones."""
@@ -270,10 +95,10 @@ class Dictionary(MutableMapping[Any, Any]):
         """Return a local dict, as dict.fromkeys() does. Store it with update()."""
         return dict.fromkeys(keys, value)
 
-    def _scan(self, only_keys: bool) -> Iterator[tuple[Any, Any]]:
+    def _scan(self, only_keys: bool, prefix: bytes = b"") -> Iterator[tuple[Any, Any]]:
         pending = [ScanRange()]
         while pending:
-            yield from self._run(self._entries.scan_page(pending, only_keys))
+            yield from self._run(self._entries.scan_page(pending, only_keys, prefix))
 
     def __iter__(self) -> Iterator[Any]:
         """Iterate over the keys. A key that exists throughout the iteration is yielded exactly once."""
@@ -287,20 +112,81 @@ class Dictionary(MutableMapping[Any, Any]):
         """Return a view of all values, fetched like items()."""
         return _Values(self)
 
+    def scan(self, prefix: str | bytes = "", *, keys_only: bool = False) -> Iterator[Any]:
+        """Iterate over the (key, value) pairs whose key starts with ``prefix``, or with ``keys_only`` over these keys. The nodes do the filtering."""
+        found = self._scan(keys_only, self._entries.encode_prefix(prefix))
+        return (key for key, _ in found) if keys_only else found
+
     def get(self, key: Any, default: Any = None) -> Any:
         """Return the key's value, or ``default`` if it is absent."""
         return self._run(self._entries.get(key, default))
 
-    def put(self, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False, if_present: bool = False) -> bool:
-        """Store a value, which expires after ``expire`` seconds. Returns false if ``if_absent`` or ``if_present`` prevented that."""
-        found: bool = self._run(self._entries.put(key, value, expire, if_absent=if_absent, if_present=if_present))
+    def entry(self, key: Any) -> Entry | None:
+        """Return the key's value with its version and time to live, or None if it is absent."""
+        found: Entry | None = self._run(self._entries.entry(key))
         return found
 
-    def add(self, key: Any, delta: float = 1, *, expire: float | None = None) -> Any:
-        """Add to a number and return the sum. An absent key counts as 0, and ``expire`` applies only in that case."""
-        return self._run(self._entries.add(key, delta, expire))
+    def put(self, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False, if_present: bool = False, if_version: int | None = None,
+            keep_expiry: bool = False) -> bool:
+        """Store a value, which expires after ``expire`` seconds. Returns false if a condition prevented that.
 
-    def renew(self, key: Any, expire: float | None = None) -> Any:
+        ``if_version``: only if the entry still has this version from :meth:`entry`; 0 means that the key must be absent. ``keep_expiry``: an existing entry
+        keeps its expiry, and ``expire`` applies only to a new one.
+        """
+        found: bool = self._run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry))
+        return found
+
+    def delete(self, key: Any, *, if_version: int | None = None) -> bool:
+        """Remove the key, with ``if_version`` only if it still has this version. Returns true if an entry was removed."""
+        found: bool = self._run(self._entries.remove(key, if_version))
+        return found
+
+    def modify(self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None) -> Any:
+        """Atomically replace the value with ``function(value)``, and return that. For an absent key, the function gets a copy of ``default``.
+
+        If others change the key meanwhile, the function is called again, so it should have no side effects. Raises :class:`Conflict` if that goes on until
+        the timeout. The entry keeps its expiry unless ``expire`` is given.
+        """
+        change = Modification(self._entries, key, default, expire)
+        while True:
+            value = function(self._run(change.read()))
+            if self._run(change.write(value)):
+                return value
+            back_off(change.retry_pause())
+
+    def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
+        """Return a dict of those keys that exist, with their values. Takes one round trip for up to 1024 keys of each part. Not atomic as a whole."""
+        found: dict[Any, Any] = self._grid._steps(batches.get_many(self._entries, keys), None)
+        return found
+
+    def put_many(self, items: Pairs, *, expire: Duration | None = None) -> None:
+        """Store a mapping, or (key, value) pairs, in batches. Nothing is sent if any of them is invalid, but after another error some may be stored.
+
+        Like :meth:`Grid.write`, it raises :class:`Unavailable` if a connection is lost before the response, unless the grid has ``retry_writes``.
+        """
+        self._grid._steps(batches.put_many(self._entries, items, expire), None)
+
+    def delete_many(self, keys: Iterable[Any]) -> int:
+        """Remove the keys in batches, and return how many existed. Errors are as for :meth:`put_many`."""
+        found: int = self._grid._steps(batches.remove_many(self._entries, keys), None)
+        return found
+
+    def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:
+        """Add to a number and return the sum. An absent key counts as 0, and ``expire`` applies only in that case. With ``if_present``, an absent key raises
+        KeyError instead."""
+        return self._run(self._entries.add(key, delta, expire, if_present))
+
+    def ttl(self, key: Any) -> float | None:
+        """Return the seconds until the key expires, or None if it does not. Raises KeyError if it is absent."""
+        found: float | None = self._run(self._entries.ttl(key))
+        return found
+
+    def persist(self, key: Any) -> bool:
+        """Remove the key's expiry. Returns false if the key is absent."""
+        found: bool = self._run(self._entries.persist(key))
+        return found
+
+    def renew(self, key: Any, expire: Duration | None = None) -> Any:
         """Make the key expire ``expire`` seconds from now. Returns its value, or None if it is absent."""
         return self._run(self._entries.renew(key, expire))
 
@@ -322,15 +208,14 @@ class Dictionary(MutableMapping[Any, Any]):
         raise KeyNotFound("the dictionary is empty")
 
     def clear(self) -> None:
-        """Remove all current keys. Keys added concurrently may remain. The timeout applies to each key."""
-        for key in self:
-            self._run(self._entries.remove(key))
+        """Remove all entries, atomically in each part. The time that it takes does not depend on their number."""
+        self._grid._steps(self._entries.clear(), None)
 
 
 class Limiter:
     """A per-key rate limiter. Created by :meth:`mcomp.Grid.limiter`."""
 
-    def __init__(self, grid: Any, entries: DictOps, limit: int, per: float, strict: bool = False) -> None:
+    def __init__(self, grid: Any, entries: DictOps, limit: int, per: Duration, strict: bool = False) -> None:
         self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
 
     def allow(self, key: Any, count: int = 1) -> Allowance:
@@ -338,11 +223,21 @@ class Limiter:
         found: Allowance = self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
         return found
 
+    def peek(self, key: Any, count: int = 1) -> Allowance:
+        """Return whether :meth:`allow` would succeed now. Nothing is counted, so ``left`` still includes ``count``."""
+        found: Allowance = self._grid._steps_within(self._entries.peek(key, count, self._limit, self._per, self._strict), None)
+        return found
+
+    def reset(self, key: Any) -> None:
+        """Forget the key's requests, so that it has its whole limit again."""
+        self._grid._steps_within(self._entries.remove(key), None)
+
 
 class DictMixin:
     """Mixin that adds dict(), cache() and limiter() to :class:`mcomp.Grid`."""
 
-    def dict(self, name: str, size: int | str | None = None, *, expire: float | None = None, keys: type = str, nodes: int | str = 1) -> Dictionary:
+    def dict(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
+             serializer: Serializer | None = None) -> Dictionary:
         """Return the dictionary with this name, which is created on first use::
 
             sessions = grid.dict("sessions")
@@ -351,14 +246,16 @@ class DictMixin:
 
         It grows as needed. ``size``: its initial size, in bytes or as "1GiB". ``expire``: lifetime in seconds of the entries stored through this object.
         ``keys``: str or bytes. ``nodes``: partition a new dictionary over this many nodes, or "all", for more speed. Programs that open it later detect this.
+        ``serializer``: a :class:`Serializer` for the values, such as the module ``pickle``. Use pickle only if you trust all who can write to the dictionary.
         """
-        return Dictionary(self, DictOps(self, name, False, size, expire, keys, nodes))
+        return Dictionary(self, DictOps(self, name, False, size, expire, keys, nodes, serializer))
 
-    def cache(self, name: str, size: int | str | None = None, *, expire: float | None = None, keys: type = str, nodes: int | str = 1) -> Dictionary:
+    def cache(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
+              serializer: Serializer | None = None) -> Dictionary:
         """Like :meth:`dict`, but when it is full, it evicts entries that are rarely read."""
-        return Dictionary(self, DictOps(self, name, True, size, expire, keys, nodes))
+        return Dictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
-    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1, strict: bool = False) -> Limiter:
+    def limiter(self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False) -> Limiter:
         """A rate limit of ``limit`` in ``per`` seconds, for each key::
 
             answer = grid.limiter("logins", 10, per=60).allow(address)
@@ -369,94 +266,3 @@ class DictMixin:
         may be allowed within one period.
         """
         return Limiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)
-
-
-# ---- asyncio interface ----
-
-class AsyncDictionary:
-    """Like :class:`mcomp.Dictionary`, with coroutines."""
-
-    def __init__(self, grid: Any, entries: DictOps) -> None:
-        self._grid, self._entries = grid, entries
-
-    async def _run(self, steps: Steps[Any]) -> Any:
-        return await self._grid._steps_within(steps, None)
-
-    async def get(self, key: Any, default: Any = None) -> Any:
-        """Like :meth:`mcomp.Dictionary.get`."""
-        return await self._run(self._entries.get(key, default))
-
-    async def put(self, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False, if_present: bool = False) -> bool:
-        """Like :meth:`mcomp.Dictionary.put`."""
-        found: bool = await self._run(self._entries.put(key, value, expire, if_absent=if_absent, if_present=if_present))
-        return found
-
-    async def add(self, key: Any, delta: float = 1, *, expire: float | None = None) -> Any:
-        """Like :meth:`mcomp.Dictionary.add`."""
-        return await self._run(self._entries.add(key, delta, expire))
-
-    async def renew(self, key: Any, expire: float | None = None) -> Any:
-        """Like :meth:`mcomp.Dictionary.renew`."""
-        return await self._run(self._entries.renew(key, expire))
-
-    async def setdefault(self, key: Any, default: Any = None) -> Any:
-        """Like :meth:`mcomp.Dictionary.setdefault`."""
-        return await self._run(self._entries.set_default(key, default))
-
-    async def pop(self, key: Any, default: Any = MISSING) -> Any:
-        """Like :meth:`mcomp.Dictionary.pop`."""
-        return await self._run(self._entries.pop(key, default))
-
-    async def remove(self, key: Any) -> bool:
-        """Remove the key. Returns true if it existed."""
-        found: bool = await self._run(self._entries.remove(key))
-        return found
-
-    async def count(self) -> int:
-        """Return the number of entries, excluding expired ones."""
-        found: int = (await self._run(self._entries.open(True))).entries
-        return found
-
-    async def clear(self) -> None:
-        """Like :meth:`mcomp.Dictionary.clear`."""
-        async for key, _ in self._scan(True):
-            await self.remove(key)
-
-    async def items(self) -> AsyncIterator[tuple[Any, Any]]:
-        """Like :meth:`mcomp.Dictionary.items`, for ``async for``."""
-        async for one in self._scan(False):
-            yield one
-
-    async def _scan(self, only_keys: bool) -> AsyncIterator[tuple[Any, Any]]:
-        pending = [ScanRange()]
-        while pending:
-            for one in await self._run(self._entries.scan_page(pending, only_keys)):
-                yield one
-
-
-class AsyncLimiter:
-    """Like :class:`mcomp.Limiter`, with a coroutine."""
-
-    def __init__(self, grid: Any, entries: DictOps, limit: int, per: float, strict: bool = False) -> None:
-        self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
-
-    async def allow(self, key: Any, count: int = 1) -> Allowance:
-        """Like :meth:`mcomp.Limiter.allow`."""
-        found: Allowance = await self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
-        return found
-
-
-class AsyncDictMixin:
-    """Mixin that adds dict(), cache() and limiter() to :class:`mcomp.aio.Grid`."""
-
-    def dict(self, name: str, size: int | str | None = None, *, expire: float | None = None, keys: type = str, nodes: int | str = 1) -> AsyncDictionary:
-        """Like :meth:`mcomp.Grid.dict`."""
-        return AsyncDictionary(self, DictOps(self, name, False, size, expire, keys, nodes))
-
-    def cache(self, name: str, size: int | str | None = None, *, expire: float | None = None, keys: type = str, nodes: int | str = 1) -> AsyncDictionary:
-        """Like :meth:`mcomp.Grid.cache`."""
-        return AsyncDictionary(self, DictOps(self, name, True, size, expire, keys, nodes))
-
-    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1, strict: bool = False) -> AsyncLimiter:
-        """Like :meth:`mcomp.Grid.limiter`."""
-        return AsyncLimiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
 SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
-FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
+PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
+FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
 STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}  # protobuf tag of each kind of step
 
@@ -53,6 +54,14 @@ def check_integer(value: int, what: str, maximum: int) -> int:
 
 
 # ---- steps ----
+
+def pack_step(config: Config, kind: str, message: Message) -> bytes:
+    """Returns a serialized Step without its Part field. Raises InvalidArgument if it does not fit into a request."""
+    step: bytes = wire.field(STEP_TAGS[kind], message) if isinstance(message, bytes) else Step(**{kind: message}).SerializeToString()
+    if len(step) > config.max_message:
+        raise InvalidArgument(f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Use 2MiB or more")
+    return step
+
 
 class StepShare(Share):
     """A node's share of a transaction that has one step and no byte ranges."""
@@ -169,9 +178,7 @@ class Structure:
         a job. Raises Refused."""
         config = self.grid.config
         end = time.monotonic() + wait
-        step = wire.field(STEP_TAGS[kind], message) if isinstance(message, bytes) else Step(**{kind: message}).SerializeToString()
-        if len(step) > config.max_message:
-            raise InvalidArgument(f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Use 2MiB or more")
+        step = pack_step(config, kind, message)
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_for(key)

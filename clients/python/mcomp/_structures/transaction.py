@@ -16,11 +16,14 @@ from .._data.regions import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Item, Plan, Share, compare_failed
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
-from .dicts import AsyncDictionary, Dictionary
+from .aio_dicts import AsyncDictionary
+from .dict_ops import check_version, encode_delta, put_condition
+from .dicts import Dictionary
 from .layout import Layout, PartLocation
-from .parts import FULL, JOB_LOST, RANGE, TYPE, Structure, Step, StepResult, milliseconds
+from .parts import ABSENT, FULL, JOB_LOST, PRESENT, RANGE, TYPE, VERSION, Structure, Step, StepResult
 from .queue_ops import Key, retry_fields
-from .values import decode, encode
+from .requests import explain_old_server
+from .values import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,8 +41,8 @@ if TYPE_CHECKING:
 
 SelfT = TypeVar("SelfT", bound="TransactionItems")
 STEPS_MAX = 100  # maximum number of steps on one node
-PRESENT, ABSENT = 1, 2  # enum Refusal
 REASONS = {PRESENT: ("present", "there is such a key"), ABSENT: ("absent", "there is no such key"), FULL: ("full", "there is no room"),
+           VERSION: ("version", "the entry does not have this version"),
            JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
            TYPE: ("type", "the value there is not of this type"), RANGE: ("range", "the sum does not fit into 64 bits")}
 
@@ -174,8 +177,8 @@ class TransactionItems(calls.Items):
         return self
 
     @overload
-    def put(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False,
-            if_present: bool = False) -> SelfT:
+    def put(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False,
+            if_present: bool = False, if_version: int | None = None, keep_expiry: bool = False) -> SelfT:
         ...
 
     @overload
@@ -189,12 +192,12 @@ class TransactionItems(calls.Items):
             return self._put_entry(where, *given, **options)
         return self._put_job(where, *given, **options)
 
-    def _put_entry(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False,
-                   if_present: bool = False) -> SelfT:
+    def _put_entry(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False,
+                   if_present: bool = False, if_version: int | None = None, keep_expiry: bool = False) -> SelfT:
         entries = where._entries
-        fields = {"key": entries.key(key), "value": encode(value), "expire_ms": entries.expire_ms if expire is None else milliseconds(expire)}
-        condition = {"if_present": True} if if_present else {"if_absent": True} if if_absent else {}
-        return self._step(entries, "dict_put", {**fields, **condition}, f"put {key!r} into {entries.name}")
+        fields = {"key": entries.key(key), "value": entries.codec.encode(value), "expire_ms": entries.resolve_expiry(expire),
+                  **put_condition(if_absent, if_present, if_version)}
+        return self._step(entries, "dict_put_keep_expiry" if keep_expiry else "dict_put", fields, f"put {key!r} into {entries.name}")
 
     def _put_job(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT:
         kind, fields = where._steps.put_step(value, delay, key)
@@ -205,7 +208,7 @@ class TransactionItems(calls.Items):
         ...
 
     @overload
-    def add(self: SelfT, address: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> SelfT:
+    def add(self: SelfT, address: AnyDictionary, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> SelfT:
         ...
 
     def add(self: SelfT, address: Any, *given: Any, **options: Any) -> SelfT:
@@ -215,17 +218,25 @@ class TransactionItems(calls.Items):
             return self._add_to_entry(address, *given, **options)
         return super().add(address, *given, **options)
 
-    def _add_to_entry(self: SelfT, where: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> SelfT:
-        entries, value = where._entries, encode(delta)
-        if not value.keys() & {"integer", "real"}:
-            raise TypeError(f"{delta!r} is not a number")
-        fields = {"key": entries.key(key), "expire_ms": entries.expire_ms if expire is None else milliseconds(expire), **value}
-        return self._step(entries, "dict_add", fields, f"add to {key!r} of {entries.name}", lambda found: decode(found.sum))
-
-    def remove(self: SelfT, where: AnyDictionary, key: Any) -> SelfT:
-        """Remove a key from a dictionary, if it exists."""
+    def _add_to_entry(self: SelfT, where: AnyDictionary, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> SelfT:
         entries = where._entries
-        return self._step(entries, "dict_remove", {"key": entries.key(key)}, f"remove {key!r} from {entries.name}", lambda found: found.found)
+        fields = {"key": entries.key(key), "expire_ms": entries.resolve_expiry(expire), **encode_delta(delta)}
+        return self._step(entries, "dict_add_if_present" if if_present else "dict_add", fields, f"add to {key!r} of {entries.name}",
+                          lambda found: decode(found.sum))
+
+    def remove(self: SelfT, where: AnyDictionary, key: Any, *, if_version: int | None = None) -> SelfT:
+        """Remove a key from a dictionary, if it exists. ``if_version`` is a condition of the whole transaction, as in :meth:`check`."""
+        entries = where._entries
+        kind = "dict_remove" if if_version is None or check_version(if_version) else "dict_check"  # to DictRemove, 0 means any version
+        return self._step(entries, kind, {"key": entries.key(key), "if_version": if_version}, f"remove {key!r} from {entries.name}", lambda found: found.found)
+
+    delete = remove
+
+    def check(self: SelfT, where: AnyDictionary, key: Any, version: int) -> SelfT:
+        """Let the transaction fail with :class:`StepRefused` unless the key still has this version from :meth:`Dictionary.entry`. 0 means that the key must
+        be absent."""
+        entries = where._entries
+        return self._step(entries, "dict_check", {"key": entries.key(key), "if_version": check_version(version)}, f"check {key!r} of {entries.name}")
 
     def append(self: SelfT, log: AnyLog, value: Any) -> SelfT:
         """Append an entry to a log, like :meth:`Log.append`."""
@@ -267,6 +278,8 @@ class TransactionItems(calls.Items):
                     raise
                 for one, layout, place in zip(self._steps, layouts, places):
                     one.part.forget(layout, place)
+            except Error as error:
+                raise explain_old_server(error, error.node or 0, "support for a step of this transaction") from None
             else:
                 break
         for one in self._steps:

@@ -125,20 +125,17 @@ class Codec:
         dumps = serializer.dumps
         self.encode = lambda value: encode(dumps(value))
         self.pack = lambda value: pack(dumps(value))
-        self.decode = self._decode
+        self.decode = lambda value: self.load(decode(value))
 
     def __reduce__(self) -> tuple[Any, ...]:
         if isinstance(self.serializer, ModuleType):  # modules cannot be pickled
             return _import_codec, (self.serializer.__name__,)
         return Codec, (self.serializer,)
 
-    def _decode(self, value: Any) -> Any:
-        assert self.serializer is not None
-        stored = value.data
-        if not stored:
-            stored = decode(value)
-            if value.WhichOneof("value") not in ("data", "text"):
-                return stored
+    def load(self, stored: Any) -> Any:
+        """Applies the serializer to a result of the function decode()."""
+        if self.serializer is None or not isinstance(stored, (bytes, str)):
+            return stored
         try:
             return self.serializer.loads(stored)
         except Exception as error:  # wrapped, since a KeyError from loads() would look like a missing key

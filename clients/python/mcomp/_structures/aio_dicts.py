@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries, caches and rate limiters for asyncio. See dicts.py."""
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Iterable
+from typing import Any, Callable
+
+from .._base.units import Duration, Size
+from .._data.regions import Steps
+from . import batches
+from .batches import Pairs
+from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
+from .values import Serializer
+
+
+class AsyncDictionary:
+    """Like :class:`mcomp.Dictionary`, with coroutines."""
+
+    def __init__(self, grid: Any, entries: DictOps) -> None:
+        self._grid, self._entries = grid, entries
+
+    async def _run(self, steps: Steps[Any]) -> Any:
+        return await self._grid._steps_within(steps, None)
+
+    async def get(self, key: Any, default: Any = None) -> Any:
+        """Like :meth:`mcomp.Dictionary.get`."""
+        return await self._run(self._entries.get(key, default))
+
+    async def entry(self, key: Any) -> Entry | None:
+        """Like :meth:`mcomp.Dictionary.entry`."""
+        found: Entry | None = await self._run(self._entries.entry(key))
+        return found
+
+    async def put(self, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False, if_present: bool = False,
+                  if_version: int | None = None, keep_expiry: bool = False) -> bool:
+        """Like :meth:`mcomp.Dictionary.put`."""
+        found: bool = await self._run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry))
+        return found
+
+    async def modify(self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None) -> Any:
+        """Like :meth:`mcomp.Dictionary.modify`. The function may be a coroutine function."""
+        import asyncio  # imported lazily, since it is slow to load
+        change = Modification(self._entries, key, default, expire)
+        while True:
+            value = function(await self._run(change.read()))
+            if isinstance(value, Awaitable):
+                value = await value
+            if await self._run(change.write(value)):
+                return value
+            await asyncio.sleep(change.retry_pause())
+
+    async def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
+        """Like :meth:`mcomp.Dictionary.get_many`."""
+        found: dict[Any, Any] = await self._grid._steps(batches.get_many(self._entries, keys), None)
+        return found
+
+    async def put_many(self, items: Pairs, *, expire: Duration | None = None) -> None:
+        """Like :meth:`mcomp.Dictionary.put_many`."""
+        await self._grid._steps(batches.put_many(self._entries, items, expire), None)
+
+    async def delete_many(self, keys: Iterable[Any]) -> int:
+        """Like :meth:`mcomp.Dictionary.delete_many`."""
+        found: int = await self._grid._steps(batches.remove_many(self._entries, keys), None)
+        return found
+
+    async def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:
+        """Like :meth:`mcomp.Dictionary.add`."""
+        return await self._run(self._entries.add(key, delta, expire, if_present))
+
+    async def ttl(self, key: Any) -> float | None:
+        """Like :meth:`mcomp.Dictionary.ttl`."""
+        found: float | None = await self._run(self._entries.ttl(key))
+        return found
+
+    async def persist(self, key: Any) -> bool:
+        """Like :meth:`mcomp.Dictionary.persist`."""
+        found: bool = await self._run(self._entries.persist(key))
+        return found
+
+    async def renew(self, key: Any, expire: Duration | None = None) -> Any:
+        """Like :meth:`mcomp.Dictionary.renew`."""
+        return await self._run(self._entries.renew(key, expire))
+
+    async def setdefault(self, key: Any, default: Any = None) -> Any:
+        """Like :meth:`mcomp.Dictionary.setdefault`."""
+        return await self._run(self._entries.set_default(key, default))
+
+    async def pop(self, key: Any, default: Any = MISSING) -> Any:
+        """Like :meth:`mcomp.Dictionary.pop`."""
+        return await self._run(self._entries.pop(key, default))
+
+    async def delete(self, key: Any, *, if_version: int | None = None) -> bool:
+        """Like :meth:`mcomp.Dictionary.delete`."""
+        found: bool = await self._run(self._entries.remove(key, if_version))
+        return found
+
+    remove = delete
+
+    async def count(self) -> int:
+        """Return the number of entries, excluding expired ones."""
+        found: int = (await self._run(self._entries.open(True))).entries
+        return found
+
+    async def clear(self) -> None:
+        """Like :meth:`mcomp.Dictionary.clear`."""
+        await self._grid._steps(self._entries.clear(), None)
+
+    def items(self) -> AsyncIterator[tuple[Any, Any]]:
+        """Like :meth:`mcomp.Dictionary.items`, for ``async for``."""
+        return self.scan()
+
+    async def scan(self, prefix: str | bytes = "", *, keys_only: bool = False) -> AsyncIterator[Any]:
+        """Like :meth:`mcomp.Dictionary.scan`, for ``async for``."""
+        pending, stored_prefix = [ScanRange()], self._entries.encode_prefix(prefix)
+        while pending:
+            for one in await self._run(self._entries.scan_page(pending, keys_only, stored_prefix)):
+                yield one[0] if keys_only else one
+
+
+class AsyncLimiter:
+    """Like :class:`mcomp.Limiter`, with coroutines."""
+
+    def __init__(self, grid: Any, entries: DictOps, limit: int, per: Duration, strict: bool = False) -> None:
+        self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
+
+    async def allow(self, key: Any, count: int = 1) -> Allowance:
+        """Like :meth:`mcomp.Limiter.allow`."""
+        found: Allowance = await self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
+        return found
+
+    async def peek(self, key: Any, count: int = 1) -> Allowance:
+        """Like :meth:`mcomp.Limiter.peek`."""
+        found: Allowance = await self._grid._steps_within(self._entries.peek(key, count, self._limit, self._per, self._strict), None)
+        return found
+
+    async def reset(self, key: Any) -> None:
+        """Like :meth:`mcomp.Limiter.reset`."""
+        await self._grid._steps_within(self._entries.remove(key), None)
+
+
+class AsyncDictMixin:
+    """Mixin that adds dict(), cache() and limiter() to :class:`mcomp.aio.Grid`."""
+
+    def dict(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
+             serializer: Serializer | None = None) -> AsyncDictionary:
+        """Like :meth:`mcomp.Grid.dict`."""
+        return AsyncDictionary(self, DictOps(self, name, False, size, expire, keys, nodes, serializer))
+
+    def cache(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
+              serializer: Serializer | None = None) -> AsyncDictionary:
+        """Like :meth:`mcomp.Grid.cache`."""
+        return AsyncDictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
+
+    def limiter(self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False) -> AsyncLimiter:
+        """Like :meth:`mcomp.Grid.limiter`."""
+        return AsyncLimiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)

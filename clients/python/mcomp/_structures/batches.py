@@ -1,0 +1,294 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Gets, puts and removes many keys of a dictionary in one call.
+
+A batch runs in rounds. Each round has one request in flight for every part that has keys left, and a node may process only the first keys of its request. Short
+keys and values are encoded and decoded by hand, which is two to five times as fast as the protobuf library."""
+from __future__ import annotations
+
+import bisect
+import itertools
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Union
+
+from .._base import wire
+from .._base.units import Duration
+from .._conn.connection import MESSAGE_BYTES_MIN
+from .._conn.ops import Op, Piece, PlainOp, Question
+from .._data.calls import Call, result
+from .._data.regions import Steps
+from ..errors import Error, Outcome, ProtocolError, Status
+from .dict_ops import KEY_BYTES_MAX, DictOps, pack_put
+from .layout import Layout, PartLocation
+from .parts import pack_step
+from .requests import REQUEST_NAMES, explain_old_server
+from .values import decode, decode_text, pack
+
+if TYPE_CHECKING:
+    from .._conn.engine import Engine
+
+Pairs = Union[Mapping[Any, Any], Iterable[tuple[Any, Any]]]
+KEYS_MAX = 1024  # per request
+PACKED_BYTES_MAX = 4003  # longest serialized Value in a batch: a tag, two bytes of length, and 4000 bytes
+HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
+DATA_TAG, TEXT_TAG = 0x0a, 0x12  # fields of a Value
+KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
+DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
+
+
+class _RoundOp(PlainOp):
+    """The requests of one round. The value has a result for each, or None if its part has moved. The result of DictGetMany is not parsed."""
+
+    def __init__(self, engine: Engine, timeout: float, questions: Sequence[Question], changed: Sequence[tuple[int, int]]) -> None:
+        super().__init__(engine, timeout)
+        self.questions, self.ranges, self.value = questions, changed, [None] * len(questions)
+        for index, question in enumerate(questions):
+            self.add_piece(question.node, question.kind).index = index
+
+    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.questions[piece.index].body)]
+
+    def take(self, piece: Piece, answer: wire.Answer) -> bool:
+        if answer.kind != piece.kind:
+            return False
+        if answer.full is None:
+            self.value[piece.index] = bytes(answer.data[0])
+        else:
+            message = getattr(answer.full, REQUEST_NAMES[piece.kind])
+            self.value[piece.index] = message.SerializeToString() if piece.kind == wire.DICT_GET_MANY else message
+        return True
+
+    def take_refusal(self, piece: Piece, answer: wire.Answer) -> bool:
+        if answer.status != Status.NOT_FOUND:
+            return False
+        self.note(piece, Outcome.NOT_DONE)
+        self.piece_done(piece)
+        return True
+
+    def note(self, piece: Piece, outcome: Outcome) -> None:
+        if self.ranges:
+            self.notes.append((sum(length for _, length in self.ranges[:piece.index]), self.ranges[piece.index][1], outcome))
+
+
+def _round_results(op: Op) -> list[Any]:
+    results: list[Any] = result(op) if isinstance(op, _RoundOp) else [op.value]  # the fast path returns a single result
+    return results
+
+
+class _Batch:
+    """One call. `fields` has the serialized field of each key in `keys`, and `suffix` ends each request. Keys are identified by their index."""
+
+    kind: int  # the number of Request.op
+
+    def __init__(self, entries: DictOps, keys: list[bytes], fields: list[bytes], suffix: bytes = b"") -> None:
+        self.entries, self.keys, self.fields, self.suffix = entries, keys, fields, suffix
+
+    def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
+        """Processes the result of a request for these keys, and returns how many of them are done."""
+        raise NotImplementedError
+
+    def run(self) -> Steps[None]:
+        """Sends rounds until all keys are done."""
+        entries, layout = self.entries, None
+        queues: list[tuple[PartLocation, list[int]]] = []
+        while layout is None or queues:
+            if layout is None or layout is not entries.layout:
+                pending = [index for _, indexes in queues for index in indexes] if layout else list(range(len(self.keys)))
+                layout = entries.layout or (yield from entries.get_layout())
+                queues = self._split(layout, pending)
+            requests = [self._build_request(part, indexes[:KEYS_MAX]) for part, indexes in queues]
+            results = yield from self._send([question for question, _ in requests], [part for part, _ in queues])
+            for (part, indexes), (question, count), found in zip(queues, requests, results):
+                if found is None:
+                    entries.forget(layout, part)
+                    continue
+                done = yield from self.consume(found, indexes[:count])
+                if not 0 < done <= count:
+                    raise ProtocolError(f"node {question.node} reports {done} processed keys for a batch of {count}", node=question.node)
+                del indexes[:done]
+            queues = [queue for queue in queues if queue[1]]
+
+    def _split(self, layout: Layout, pending: list[int]) -> list[tuple[PartLocation, list[int]]]:
+        if layout.only:
+            return [(layout.only, pending)]
+        queues: dict[PartLocation, list[int]] = {}
+        for index in pending:
+            queues.setdefault(layout.part_for(self.keys[index]), []).append(index)
+        return list(queues.items())
+
+    def _build_request(self, part: PartLocation, indexes: list[int]) -> tuple[Question, int]:
+        """Returns a request for as many of the keys as fit, at least one, and their number."""
+        grid, all_fields = self.entries.grid, self.fields
+        node = part.address // grid.config.segment_size
+        hello = grid._options.hellos.get(node)
+        limit = min(grid.config.max_message, hello.max_message if hello else MESSAGE_BYTES_MIN) - HEADER_BYTES_MAX
+        fields = [all_fields[index] for index in indexes]
+        body = b"".join(fields)
+        if len(body) > limit:
+            del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)):]
+            body = b"".join(fields)
+        return Question(node, self.kind, part.field + body + self.suffix, 0), len(fields)
+
+    def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
+        changed = [] if self.kind == wire.DICT_GET_MANY else [(part.address, part.length) for part in parts]
+        call = Call(changed, lambda engine, timeout: _RoundOp(engine, timeout, questions, changed).begin(), _round_results).named(REQUEST_NAMES[self.kind])
+        if len(questions) == 1:
+            call.question = questions[0]
+        try:
+            results: list[Any] = yield call
+        except Error as error:
+            raise explain_old_server(error, error.node or 0, f"operation {call.operation}") from None
+        return results
+
+
+class _GetBatch(_Batch):
+    kind = wire.DICT_GET_MANY
+
+    def __init__(self, entries: DictOps, names: list[Any]) -> None:
+        keys = _encode_keys(entries, names)
+        super().__init__(entries, keys, [KEY_HEADERS[len(key)] + key for key in keys])
+        self.names = names
+        self.values: dict[Any, Any] = {}
+
+    def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
+        yield from ()
+        try:
+            return parse_entries(found, indexes, self.names, self.values)
+        except (IndexError, wire.Malformed):
+            raise ProtocolError(f"a node sent malformed entries of {self.entries.name}") from None
+
+
+class _ChangeBatch(_Batch):
+    existed = 0  # how many of the keys existed before
+
+    def change_one(self, index: int) -> Steps[Any]:
+        """Changes a key with a step, which can also grow the part. Returns the StepResult."""
+        raise NotImplementedError
+
+    def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
+        done: int = found.done
+        self.existed += found.found
+        if not found.needs_step or done >= len(indexes):
+            return done
+        self.existed += (yield from self.change_one(indexes[done])).found
+        return done + 1
+
+
+class _PutBatch(_ChangeBatch):
+    kind = wire.DICT_PUT_MANY
+
+    def change_one(self, index: int) -> Steps[Any]:
+        field = self.fields[index]
+        _, begin = wire.take_varint(field, 1, len(field))
+        return self.entries.step("dict_put", field[begin:] + self.suffix, key=self.keys[index])  # DictPut has the fields of DictItem, and expire_ms
+
+
+class _RemoveBatch(_ChangeBatch):
+    kind = wire.DICT_REMOVE_MANY
+
+    def change_one(self, index: int) -> Steps[Any]:
+        return self.entries.step("dict_remove", {"key": self.keys[index]}, key=self.keys[index])
+
+
+def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dict[Any, Any]) -> int:
+    """Parses a DictGetManyResult, stores each value that exists as values[names[index]], and returns the number of entries."""
+    at, end = 0, len(data)
+    for count, index in enumerate(indexes):
+        if at >= end or data[at] != 0x0a:
+            return count
+        begin, size = at + 2, data[at + 1]
+        if size > 0x7f:
+            size, begin = (size & 0x7f | data[begin] << 7, begin + 1) if data[begin] < 0x80 else wire.take_varint(data, at + 1, end)
+        at = begin + size
+        if not 0 < at <= end:
+            raise wire.Malformed("truncated entry")
+        if size > 4:
+            value_tag, value_size, tag, length = data[begin:begin + 4]
+            if value_tag == 0x12 and length + 2 == value_size < 0x80:
+                if tag == DATA_TAG:
+                    values[names[index]] = data[begin + 4:begin + 4 + length]
+                    continue
+                if tag == TEXT_TAG:
+                    values[names[index]] = decode_text(data[begin + 4:begin + 4 + length])
+                    continue
+        if size:
+            entry = wire.parse(DictEntry, data[begin:at])
+            if entry.version:
+                values[names[index]] = decode(entry.value)
+    return len(indexes)
+
+
+def pack_items(keys: list[bytes], values: Iterable[Any]) -> tuple[list[bytes], list[bytes], list[tuple[bytes, bytes]]]:
+    """Returns the keys whose values fit into a batch, their serialized DictPutMany.items, and the other keys with their serialized Value."""
+    short_keys, fields, long_items = [], [], []
+    for key, value in zip(keys, values):
+        kind = type(value)
+        content = value if kind is bytes else value.encode() if kind is str else None
+        if content is not None and (size := len(key) + (length := len(content)) + 6) < 0x80:
+            fields.append(b"\x12%c\x0a%c%b\x12%c%c%c%b" % (size, len(key), key, length + 2, DATA_TAG if kind is bytes else TEXT_TAG, length, content))
+        else:
+            packed = pack(value)
+            if len(packed) > PACKED_BYTES_MAX:
+                long_items.append((key, packed))
+                continue
+            fields.append(wire.field(b"\x12", b"\x0a%b%b\x12%b%b" % (wire.varint(len(key)), key, wire.varint(len(packed)), packed)))
+        short_keys.append(key)
+    return short_keys, fields, long_items
+
+
+def _list_keys(keys: Iterable[Any]) -> list[Any]:
+    if isinstance(keys, (str, bytes)):
+        raise TypeError(f"{keys!r} is a single key: pass a list of keys")
+    return list(keys)
+
+
+def _encode_keys(entries: DictOps, names: Iterable[Any]) -> list[bytes]:
+    """Like DictOps.key() for each, but faster for valid text keys. `names` is not empty, and may be iterated twice."""
+    if entries.keys is str:
+        try:
+            keys = list(map(str.encode, names))
+            if all(keys) and max(map(len, keys)) <= KEY_BYTES_MAX:
+                return keys
+        except TypeError:
+            pass
+    return list(map(entries.key, names))
+
+
+def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
+    """Returns the keys that exist with their values, in the given order."""
+    names = _list_keys(keys)
+    if not names:
+        return {}
+    batch, layout = _GetBatch(entries, names), entries.layout
+    yield from batch.run()
+    values = batch.values
+    if entries.codec.serializer is None and layout and layout.only and layout is entries.layout:
+        return values
+    load = entries.codec.load
+    return {name: load(values[name]) for name in names if name in values}
+
+
+def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[None]:
+    """Stores the items, after validating all of them."""
+    expire_ms, serializer = entries.resolve_expiry(expire), entries.codec.serializer
+    unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
+    if not unique:
+        return
+    keys, fields, long_items = pack_items(_encode_keys(entries, unique), unique.values() if serializer is None else map(serializer.dumps, unique.values()))
+    puts = [(key, pack_put(key, packed, expire_ms)) for key, packed in long_items]
+    for _, message in puts:
+        pack_step(entries.grid.config, "dict_put", message)  # checks the size
+    if keys:
+        yield from _PutBatch(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"").run()
+    for key, message in puts:
+        yield from entries.step("dict_put", message, key=key)
+
+
+def remove_many(entries: DictOps, keys: Iterable[Any]) -> Steps[int]:
+    """Removes the keys, and returns how many existed."""
+    names = _list_keys(keys)
+    if not names:
+        return 0
+    stored = _encode_keys(entries, names)
+    batch = _RemoveBatch(entries, stored, [KEY_HEADERS[len(key)] + key for key in stored])
+    yield from batch.run()
+    return batch.existed

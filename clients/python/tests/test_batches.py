@@ -1,0 +1,170 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Batches, versions and clear(), beyond what the shared scenarios cover: encoding, round trips, growth, lost responses and older servers."""
+import asyncio
+import random
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import support  # noqa: F401
+from lib import grid as real
+from lib import wire as test_wire
+from lib.old_release import OldReleaseRelay
+from lib.relay import Relay
+from lib.waiting import PATIENCE_S
+
+import mcomp
+from mcomp._base import wire
+from mcomp._structures.batches import pack_items, parse_entries
+from mcomp._structures.values import encode
+
+VALUES = [-5, 0, 1 << 62, 0.5, None, [1, "a"], "grün", *(kind * length for kind in ("x", b"\xff") for length in (*range(135), 3999, 4000, 4001, 20000))]
+
+
+class Calls(mcomp.Hook):
+    def __init__(self):
+        self.operations = []
+
+    def call_started(self, call):
+        self.operations.append(call.operation)
+
+
+class Encoding(unittest.TestCase):
+    """The hand-written code agrees with the protobuf library, on both sides of each length at which a varint grows."""
+
+    def test_items(self):
+        for key in (b"k", b"k" * 127, b"k" * 128):
+            keys, fields, long_items = pack_items([key] * len(VALUES), VALUES)
+            short = [value for value in VALUES if not isinstance(value, (str, bytes)) or len(value) <= 4000]
+            expected = wire.MESSAGES["mcomp.v1.DictPutMany"](items=[{"key": key, "value": encode(value)} for value in short])
+            self.assertEqual((b"".join(fields), len(keys), len(long_items)), (expected.SerializeToString(), len(short), 4))
+
+    def test_entries(self):
+        entries = [entry for value in VALUES for entry in ({"value": encode(value), "version": 300, "left_ms": 5}, {})]
+        data = wire.RESULTS[wire.DICT_GET_MANY](entries=entries).SerializeToString()
+        indexes = list(range(len(entries) + 3))
+        for unknown_field in (b"", b"\x78\1"):
+            found = {}
+            self.assertEqual(parse_entries(data + unknown_field, indexes, indexes, found), len(entries))
+            self.assertEqual(repr(found), repr({2 * index: value for index, value in enumerate(VALUES)}))
+        self.assertRaises(wire.Malformed, parse_entries, data[:-5], indexes, indexes, {})
+
+
+class Batches(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size="32MiB"))
+
+    def setUp(self):
+        self.calls = Calls()
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[self.calls]))
+
+    def test_all_nodes_are_asked_at_once(self):
+        entries, items = self.grid.dict("spread", nodes=2), {f"key {number}": number for number in range(100)}
+        entries.put_many(items)
+        self.calls.operations.clear()
+        self.assertEqual(list(entries.get_many(iter([*items, "none"])).items()), list(items.items()))
+        self.assertEqual(self.calls.operations, ["dict_get_many"])
+        self.assertRaisesRegex(TypeError, "single key", entries.delete_many, "key 1")
+        self.assertRaises(TypeError, entries.put_many, {"new": 1, 5: 1})
+        self.assertEqual(entries, items)
+
+    def test_a_batch_grows_the_dictionary(self):
+        entries, stale, rng = self.grid.dict("growing", "1MiB", keys=bytes), self.grid.dict("growing", keys=bytes), random.Random(1)
+        self.assertEqual((len(entries), len(stale)), (0, 0))
+        items = {b"%d" % number: rng.randbytes(rng.randrange(2000)) for number in range(3000)}
+        entries.put_many(items)
+        self.assertEqual(stale.get_many(items), items)
+        self.assertEqual((entries.delete_many([*items, b"none"]), len(entries)), (len(items), 0))
+
+    def test_modify_loses_no_update(self):
+        entries = self.grid.dict("modified")
+
+        def append(number):
+            def change(numbers):
+                numbers.append(number)
+                return numbers
+            entries.modify("list", change, default=[])
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(append, range(60)))
+        self.assertEqual(sorted(entries["list"]), list(range(60)))
+
+    def test_modify_with_a_coroutine(self):
+        async def main():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                async def increment(count):
+                    await asyncio.sleep(0)
+                    return count + 1
+                entries = grid.dict("counted")
+                return await asyncio.gather(*(entries.modify("count", increment, default=0) for _ in range(10)))
+        self.assertEqual(sorted(asyncio.run(main())), list(range(1, 11)))
+
+    def test_modify_gives_up_at_the_timeout(self):
+        entries = self.grid.dict("contended")
+        with mock.patch("mcomp._structures.dict_ops.time") as clock:
+            clock.monotonic.side_effect = 0, 0, 0, PATIENCE_S
+            self.assertRaises(mcomp.Conflict, entries.modify, "key", lambda _: -entries.add("key"))
+        self.assertEqual(entries["key"], 3)
+
+    def test_conditions(self):
+        entries = self.grid.dict("versions")
+        entries["key"] = 1
+        version = entries.entry("key").version
+        self.assertRaises(mcomp.InvalidArgument, entries.put, "key", 2, if_version=version, if_absent=True)
+        self.assertRaises(TypeError, entries.put, "key", 2, if_version=entries.entry("key"))
+        for transaction in (self.grid.transaction().check(entries, "key", version + 1), self.grid.transaction().delete(entries, "key", if_version=version + 1)):
+            with self.assertRaises(mcomp.StepRefused) as caught:
+                transaction.commit()
+            self.assertEqual(caught.exception.reason, "version")
+        self.assertRaises(mcomp.StepRefused, self.grid.transaction().delete(entries, "key", if_version=0).commit)
+        self.assertEqual(self.grid.transaction().delete(entries, "none", if_version=0).commit().steps, [False])
+        self.assertEqual((entries.entry("key"), list(entries.scan("k", keys_only=True))), (mcomp.Entry(1, version, None), ["key"]))
+
+
+class Faults(unittest.TestCase):
+    def setUp(self):
+        self.real = self.enterContext(real.Grid(nodes=1, segment_size="8MiB", tls=False))
+
+    def test_lost_response(self):
+        """A batch has no session, so a change is sent again only on request."""
+        losses = []
+
+        def lose(body):
+            if losses and losses[-1] in test_wire.decode("Request", body):
+                losses.pop()
+                relay.cut()
+            return body
+        relay = self.enterContext(Relay(self.real, lose))
+        entries, repeating = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, retry_writes=retry)).dict("d") for retry in (False, True))
+        losses.append("dict_put_many")
+        with self.assertRaises(mcomp.Unavailable) as caught:
+            entries.put_many({"key": 1})
+        self.assertTrue(caught.exception.unknown)
+        losses[:] = "dict_get_many", "dict_put_many"
+        repeating.put_many({"key": 2})
+        self.assertEqual((entries.get_many(["key"]), losses), ({"key": 2}, []))
+
+    def test_older_server(self):
+        class OlderServer(OldReleaseRelay):
+            """Also knows no DictClear, and ignores the prefix of a scan."""
+
+            def _hide(self, body):
+                request = wire.Request.FromString(body)
+                for step in request.execute_steps.items.steps:
+                    step.ClearField("dict_clear")
+                if request.HasField("dict_scan"):
+                    request.dict_scan.prefix = b""
+                return super()._hide(request.SerializeToString())
+        self.enterContext(OlderServer(self.real, "dict_get_many", "dict_put_many", "dict_peek"))
+        grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        entries = grid.dict("d")
+        for call in (lambda: entries.get_many(["a"]), lambda: entries.put_many({"a": 1}), lambda: grid.limiter("l", 1).peek("a")):
+            self.assertRaisesRegex(mcomp.Error, "upgrade the servers first", call)
+        entries.update(a=1, b=2)
+        self.assertEqual(list(entries.scan("b")), [("b", 2)])
+        entries.clear()
+        self.assertEqual(entries, {})
+
+
+if __name__ == "__main__":
+    unittest.main()
