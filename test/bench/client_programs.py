@@ -44,6 +44,12 @@ def python_client() -> tuple[list[str], dict[str, str]]:
     return [sys.executable, os.path.join(FOLDER, "one.py")], {"PYTHONPATH": f"{os.path.join(TOP, 'clients', 'python')}:{tool('redis-py')}"}
 
 
+def django_client() -> tuple[list[str], dict[str, str]]:
+    if not os.path.isdir(tool("django-packages")):
+        run([sys.executable, "-m", "pip", "install", "--quiet", "--target", tool("django-packages"), "django==5.2.20"])
+    return [sys.executable, os.path.join(FOLDER, "django_cache.py")], {"PYTHONPATH": f"{python_client()[1]['PYTHONPATH']}:{tool('django-packages')}"}
+
+
 def node_client() -> tuple[list[str], dict[str, str]]:
     build = build_folder()
     run([os.path.join(TOP, "clients", "node", "test", "run"), "--build"], MCOMP_BUILD=build)

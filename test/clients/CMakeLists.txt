@@ -42,8 +42,9 @@ mcomp_client_test(across_nodes node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/
 mcomp_client_test(growth node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/growth.py)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
-mcomp_client_test(python python ${MCOMP_PYTHON} tests --except ${python_waits})
+mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_django ${python_waits})
 mcomp_client_test(python-waits python ${MCOMP_PYTHON} tests ${python_waits})
+mcomp_client_test(python-django python ${MCOMP_PYTHON} tests test_django)
 mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package)
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)

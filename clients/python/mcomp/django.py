@@ -1,0 +1,133 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A cache backend for Django, which can also store its sessions. See docs/use/django.md.
+
+    CACHES = {"default": {"BACKEND": "mcomp.django.GridCache", "LOCATION": "mcomp://10.0.0.1:7100"}}
+"""
+from __future__ import annotations
+
+import hashlib
+import logging
+import pickle
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.utils.functional import cached_property
+
+from . import Dictionary, Grid
+
+__all__ = ["GridCache"]
+_KEY_BYTES_MAX, _VALUE_BYTES_MAX = 1024, 1 << 20
+_dictionaries: dict[str, Dictionary] = {}  # by settings. Django creates a backend for each thread or request, and they share connections
+
+
+def _open(location: str, name: str = "django", size: int | str | None = None, nodes: int | str = 1, evict: bool = True, **options: Any) -> Dictionary:
+    options.setdefault("retry_writes", True)  # so that set_many() and delete_many() outlast a restart
+    grid = Grid(location or None, **options)
+    return (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
+
+
+def _dump(value: Any) -> int | bytes:
+    """Leaves integers as they are, so that the server can add to them."""
+    return value if type(value) is int and -(1 << 63) <= value < 1 << 63 else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)  # noqa: E721
+
+
+def _load(stored: Any) -> Any:
+    return pickle.loads(stored) if isinstance(stored, bytes) else stored
+
+
+class GridCache(BaseCache):  # type: ignore[misc]
+    """Keeps a Django cache in a cache or dictionary of the grid. Values other than integers are pickled."""
+
+    def __init__(self, location: str, params: dict[str, Any]) -> None:
+        super().__init__(params)
+        self._location, self._options = location, params.get("OPTIONS", {})
+
+    @cached_property  # type: ignore[misc]
+    def _entries(self) -> Dictionary:
+        settings = repr((self._location, self._options))
+        if settings not in _dictionaries:  # no lock, which a fork could leave locked: the loser of a race is discarded
+            _dictionaries.setdefault(settings, _open(self._location, **self._options))
+        return _dictionaries[settings]
+
+    def _key(self, key: Any, version: int | None) -> str:
+        full: str = self.make_and_validate_key(key, version)
+        return full if len(full.encode()) <= _KEY_BYTES_MAX else "sha256:" + hashlib.sha256(full.encode()).hexdigest()
+
+    def _fits(self, key: str, stored: int | bytes) -> bool:
+        """Returns false if the value is too long for a cache that may evict. For any other, storing it raises an error."""
+        if isinstance(stored, int) or len(stored) <= _VALUE_BYTES_MAX or not self._options.get("evict", True):
+            return True
+        logging.getLogger("mcomp").warning("%r is not cached: its value has %d bytes, and the limit is 1 MiB", key, len(stored))
+        return False
+
+    def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
+        """Return the seconds until an entry expires: 0 if it must not be stored, and None if it never expires."""
+        seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
+        return None if seconds is None else max(0.0, float(seconds))
+
+    def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
+        stored = self._entries.get(self._key(key, version))
+        return default if stored is None else _load(stored)
+
+    def has_key(self, key: Any, version: int | None = None) -> bool:
+        return self._key(key, version) in self._entries
+
+    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
+        key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
+        if expire != 0 and self._fits(key, stored):
+            self._entries.put(key, stored, expire=expire)
+        else:
+            self._entries.delete(key)
+
+    def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
+        if expire == 0:
+            return key not in self._entries
+        return self._fits(key, stored) and bool(self._entries.put(key, stored, expire=expire, if_absent=True))
+
+    def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        key, expire = self._key(key, version), self.get_backend_timeout(timeout)
+        return bool(self._entries.delete(key)) if expire == 0 else self._entries.renew(key, expire) is not None
+
+    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
+        try:
+            return self._entries.add(self._key(key, version), delta, if_present=True)
+        except KeyError:
+            raise ValueError(f"Key '{key}' not found") from None
+
+    def delete(self, key: Any, version: int | None = None) -> bool:
+        return bool(self._entries.delete(self._key(key, version)))
+
+    def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        names = {self._key(key, version): key for key in keys}
+        return {names[key]: _load(stored) for key, stored in self._entries.get_many(names).items()}
+
+    def set_many(self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
+        expire, items = self.get_backend_timeout(timeout), {key: _dump(value) for key, value in data.items()}
+        failed = [key for key, stored in items.items() if not self._fits(key, stored)]
+        self.delete_many(items if expire == 0 else failed, version)
+        if expire != 0:
+            self._entries.put_many([(self._key(key, version), stored) for key, stored in items.items() if key not in failed], expire=expire)
+        return failed
+
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        self._entries.delete_many([self._key(key, version) for key in keys])
+
+    def clear(self) -> None:
+        self._entries.clear()
+
+    # BaseCache builds these four from single gets and sets, which is neither atomic nor fast.
+
+    async def aincr(self, *args: Any, **options: Any) -> Any:
+        return await sync_to_async(self.incr)(*args, **options)
+
+    async def aget_many(self, *args: Any, **options: Any) -> Any:
+        return await sync_to_async(self.get_many)(*args, **options)
+
+    async def aset_many(self, *args: Any, **options: Any) -> Any:
+        return await sync_to_async(self.set_many)(*args, **options)
+
+    async def adelete_many(self, *args: Any, **options: Any) -> Any:
+        return await sync_to_async(self.delete_many)(*args, **options)

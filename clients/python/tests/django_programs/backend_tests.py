@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: Apache-2.0
+"""usage: backend_tests.py CONFIG
+
+Runs Django's tests for all cache backends, and some of our own, on mcomp.django. test_django.py starts it."""
+import asyncio
+import importlib
+import os
+import sys
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import django
+from django.conf import settings
+from django.core.cache import CacheKeyWarning, cache, caches
+from django.test import SimpleTestCase, TestCase, override_settings
+from django.test.runner import DiscoverRunner
+
+from lib.waiting import PATIENCE_S
+
+import mcomp
+from mcomp.django import GridCache
+
+BACKEND = {"BACKEND": "mcomp.django.GridCache", "LOCATION": sys.argv[1], "TIMEOUT": 36000, "OPTIONS": {"timeout": PATIENCE_S}}
+settings.configure(INSTALLED_APPS=["cache"], DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"}}, SECRET_KEY="test", USE_TZ=False,
+                   DEFAULT_AUTO_FIELD="django.db.models.AutoField",
+                   CACHES={"default": BACKEND, "durable": {**BACKEND, "OPTIONS": {"timeout": PATIENCE_S, "name": "durable", "evict": False}}})
+django.setup()
+suite = importlib.import_module("cache.tests")
+
+
+def tolerate_slow_machine(test):
+    """Wraps a test that must make a call before a key expires. If it fails, it is repeated with longer timeouts and sleeps."""
+    real_time, get_timeout = suite.time, GridCache.get_backend_timeout
+
+    def run(self, factor=1):
+        def stretched(*arguments):
+            seconds = get_timeout(*arguments)
+            return seconds and seconds * factor
+        slow_time = mock.Mock(sleep=lambda seconds: real_time.sleep(seconds * factor))
+        try:
+            with mock.patch.object(suite, "time", slow_time), mock.patch.object(GridCache, "get_backend_timeout", stretched):
+                getattr(test, "__wrapped__", test)(self)
+        except AssertionError:
+            if factor >= 16:
+                raise
+            cache.clear()
+            run(self, 4 * factor)
+    return run
+
+
+# Like Django's tests of Redis and memcached, this omits the two caches with MAX_ENTRIES, so the three tests of culling are skipped.
+@override_settings(CACHES=suite.caches_setting_for_tests(base=BACKEND, exclude={"cull", "zero_cull"}))
+class DjangoTests(suite.BaseCacheTests, TestCase):
+    test_touch = tolerate_slow_machine(suite.BaseCacheTests.test_touch)
+    test_forever_timeout = tolerate_slow_machine(suite.BaseCacheTests.test_forever_timeout)
+    test_zero_timeout = tolerate_slow_machine(suite.BaseCacheTests.test_zero_timeout)
+
+
+class OwnTests(SimpleTestCase):
+    def tearDown(self):
+        cache.clear()
+
+    def test_incr_is_atomic_across_threads_and_forks(self):
+        def count():
+            with ThreadPoolExecutor(4) as pool:
+                list(pool.map(lambda _: cache.incr("count"), range(200)))
+        cache.set("count", 0)
+        child = os.fork()
+        if child == 0:
+            try:
+                count()
+            finally:
+                os._exit(0)
+        count()
+        os.waitpid(child, 0)
+        self.assertEqual(cache.get("count"), 400)
+
+    async def test_coroutines(self):
+        await cache.aset_many({"count": 0, "other": None})
+        await asyncio.gather(*(cache.aincr("count") for _ in range(20)), cache.adecr("count", 5))
+        await cache.adelete_many(["other"])
+        self.assertEqual(await cache.aget_many(["count", "other"]), {"count": 15})
+
+    def test_long_keys_and_large_integers(self):
+        items = {"k" * 2000 + "a": 1 << 70, "k" * 2000 + "b": -1}
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", CacheKeyWarning)
+            cache.set_many(items)
+            self.assertEqual(cache.get_many(items), items)
+
+    def test_oversized_value_leaves_no_stale_one(self):
+        large = b"x" * (1 << 20)
+        cache.set_many({"a": 1, "b": 2})
+        with self.assertLogs("mcomp", "WARNING"):
+            cache.set("a", large)
+            self.assertEqual(cache.set_many({"b": large, "c": 3}), ["b"])
+        self.assertEqual(cache.get_many("abc"), {"c": 3})
+        self.assertRaises(mcomp.InvalidArgument, caches["durable"].set, "a", large)
+
+
+if __name__ == "__main__":
+    sys.exit(DiscoverRunner(verbosity=1).run_tests(["__main__.DjangoTests", "__main__.OwnTests"]))
