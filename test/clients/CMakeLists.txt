@@ -53,5 +53,9 @@ mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run pa
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
 
 set(go_test go test -count=1 -timeout=1700s)
-mcomp_client_test(go go ${go_test} -race ./...)
-mcomp_client_test(go-install go ${go_test} -run "^Test(FromGit|FromFolder|OldPath|OwnMessages)$" .)
+mcomp_client_test(go go ${go_test} -race -vet=off .)
+# Tests that only run Go's tools, or have one goroutine, are built without the race detector, for which all their dependencies would be compiled again.
+# Their files have the constraint !race. This run also builds and vets all packages.
+mcomp_client_test(go-install go ${go_test}
+  -run "^Test(FromGit|FromFolder|OldPath|OwnMessages|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" ./...)
+mcomp_client_test(go-otel go ${go_test} ./otelmcomp)
