@@ -95,16 +95,16 @@ func (d *Dict) read(ctx context.Context, key string) (*pbDictEntry, error) {
 
 // Put stores a value, replacing any existing one. Options: Expire, KeepExpiry, and one of IfAbsent, IfPresent and IfVersion.
 func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOption) error {
-	put, fail := d.newPutStep(key, value, options)
+	put, byVersion, fail := d.newPutStep(key, value, options)
 	if fail != nil {
 		return fail.of("dict_put", nil, nil)
 	}
-	_, err := d.step(ctx, "dict_put", key, put)
+	_, err := d.conditionalStep(ctx, "dict_put", key, put, byVersion)
 	return err
 }
 
 // newPutStep builds the step for Put, with one allocation for its nested messages.
-func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep, *Error) {
+func (d *Dict) newPutStep(key string, value any, options []DictOption) (_ *pbStep, byVersion bool, _ *Error) {
 	encoded, fail := encodeValue(value)
 	resolved, problem := d.resolveOptions(options)
 	if fail == nil {
@@ -121,6 +121,9 @@ func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep,
 	if resolved.keepExpiry {
 		whole.step.Step = &pbStep_DictPutKeepExpiry{DictPutKeepExpiry: put}
 	}
+	if byVersion = resolved.only == pbRefusal_REFUSAL_VERSION; byVersion && resolved.version == 0 { // DictPut would take 0 to mean any version
+		resolved.only = pbRefusal_REFUSAL_PRESENT
+	}
 	switch resolved.only {
 	case pbRefusal_REFUSAL_VERSION:
 		put.Only = &pbDictPut_IfVersion{IfVersion: resolved.version}
@@ -129,7 +132,7 @@ func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep,
 	case pbRefusal_REFUSAL_ABSENT:
 		put.Only = &pbDictPut_IfPresent{IfPresent: true}
 	}
-	return &whole.step, fail
+	return &whole.step, byVersion, fail
 }
 
 // Delete removes a key, and reports whether it existed.
@@ -457,9 +460,9 @@ func (e *dictBase) resolveOptions(options []DictOption) (resolved callOptions, f
 	return resolved, fail
 }
 
-// toError converts the refusal of a step to an error for the caller.
-func (r refusalError) toError(key string, step *pbStep) *Error {
-	if requiresVersion(step) && (pbRefusal(r) == pbRefusal_REFUSAL_PRESENT || pbRefusal(r) == pbRefusal_REFUSAL_ABSENT) {
+// toError converts the refusal of a step to an error for the caller. byVersion is true if the step required a version.
+func (r refusalError) toError(key string, byVersion bool) *Error {
+	if byVersion && (pbRefusal(r) == pbRefusal_REFUSAL_PRESENT || pbRefusal(r) == pbRefusal_REFUSAL_ABSENT) {
 		r = refusalError(pbRefusal_REFUSAL_VERSION)
 	}
 	switch pbRefusal(r) {
@@ -481,13 +484,17 @@ func (r refusalError) toError(key string, step *pbStep) *Error {
 
 // step executes a step on a key, and converts a refusal to an Error.
 func (e *dictBase) step(ctx context.Context, op, key string, step *pbStep) (*pbStepResult, error) {
+	return e.conditionalStep(ctx, op, key, step, false)
+}
+
+func (e *dictBase) conditionalStep(ctx context.Context, op, key string, step *pbStep, byVersion bool) (*pbStepResult, error) {
 	result, err := e.structure.step(ctx, op, partSelector{key: key}, step, nil)
 	if err == nil {
 		return result, nil
 	}
 	var reason refusalError
 	if errors.As(err, &reason) {
-		err = reason.toError(key, step).of(op, nil, nil)
+		err = reason.toError(key, byVersion).of(op, nil, nil)
 	}
 	return nil, err
 }

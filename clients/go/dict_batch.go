@@ -36,15 +36,8 @@ func (d *Dict) GetMany(ctx context.Context, keys []string, into any) error {
 	if err := b.runWithKeys(ctx, keys); err != nil {
 		return err
 	}
-	switch m := into.(type) {
-	case *map[string][]byte:
-		if fillMap(m, b.items, func(v *pbValue_Data) []byte { return v.Data }) {
-			return nil
-		}
-	case *map[string]string:
-		if fillMap(m, b.items, func(v *pbValue_Text) string { return string(v.Text) }) {
-			return nil
-		}
+	if fillCommonMap(into, b.items) {
+		return nil
 	}
 	return decodeMap(pointer.Elem(), b.items)
 }
@@ -85,16 +78,37 @@ func isStringMap(v reflect.Value) bool {
 	return v.Kind() == reflect.Map && v.Type().Key().Kind() == reflect.String
 }
 
-// fillMap is decodeMap without reflection. It returns false if a value is not of the stored type S.
-func fillMap[S ispbValue_Value, T any](into *map[string]T, items []batchItem, convert func(S) T) bool {
+// fillCommonMap is decodeMap without reflection. It returns false for other map types, and if a value does not fit.
+func fillCommonMap(into any, items []batchItem) bool {
+	switch m := into.(type) {
+	case *map[string][]byte:
+		return fillMap(m, items, func(v *pbValue) ([]byte, bool) {
+			_, is := v.GetValue().(*pbValue_Data)
+			return v.GetData(), is
+		})
+	case *map[string]string:
+		return fillMap(m, items, func(v *pbValue) (string, bool) {
+			_, is := v.GetValue().(*pbValue_Text)
+			return string(v.GetText()), is
+		})
+	case *map[string]any:
+		return fillMap(m, items, func(v *pbValue) (any, bool) {
+			natural, err := naturalValue(v)
+			return natural, err == nil
+		})
+	}
+	return false
+}
+
+func fillMap[T any](into *map[string]T, items []batchItem, convert func(*pbValue) (T, bool)) bool {
 	m := make(map[string]T, len(items))
 	for i := range items {
 		if entry := items[i].entry; entry.Version != 0 {
-			stored, is := entry.Value.GetValue().(S)
-			if !is {
+			value, fits := convert(entry.Value)
+			if !fits {
 				return false
 			}
-			m[items[i].key] = convert(stored)
+			m[items[i].key] = value
 		}
 	}
 	*into = m

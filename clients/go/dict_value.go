@@ -173,9 +173,11 @@ func isExactFloat(real float64, integer int64) bool { return real < 1<<63 && int
 func naturalValue(value *pbValue) (natural any, err error) {
 	switch v := value.GetValue().(type) {
 	case *pbValue_Json:
-		if unmarshalValue(v.Json, &natural) != nil {
-			natural = v.Json
+		var decoded any // not the result variable, which would then be allocated for every type of value
+		if unmarshalValue(v.Json, &decoded) != nil {
+			return v.Json, nil
 		}
+		natural = decoded
 	case *pbValue_Data:
 		natural = v.Data
 	case *pbValue_Text:

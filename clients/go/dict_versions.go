@@ -27,7 +27,7 @@ func (d *Dict) Entry(ctx context.Context, key string) (entry DictEntry, found bo
 
 // DeleteIfVersion removes a key if it still has this version, and reports whether it did.
 func (d *Dict) DeleteIfVersion(ctx context.Context, key string, version uint64) (deleted bool, err error) {
-	result, err := d.step(ctx, "dict_remove", key, newRemoveIfVersionStep(key, version))
+	result, err := d.conditionalStep(ctx, "dict_remove", key, newRemoveIfVersionStep(key, version), true)
 	if errors.Is(err, ErrVersionMismatch) {
 		return false, nil
 	}
@@ -43,16 +43,6 @@ func newRemoveIfVersionStep(key string, version uint64) *pbStep {
 
 func newCheckStep(key string, version uint64) *pbStep {
 	return &pbStep{Step: &pbStep_DictCheck{DictCheck: &pbDictCheck{Key: []byte(key), IfVersion: version}}}
-}
-
-// requiresVersion reports whether a step is conditional on a version.
-func requiresVersion(step *pbStep) bool {
-	put := step.GetDictPut()
-	if put == nil {
-		put = step.GetDictPutKeepExpiry()
-	}
-	_, conditional := put.GetOnly().(*pbDictPut_IfVersion)
-	return conditional || step.GetDictCheck() != nil || step.GetDictRemove().GetIfVersion() != 0
 }
 
 // Update changes a value atomically. It decodes the value into the variable that `into` points to, or zeroes the variable if the key is missing, calls change,

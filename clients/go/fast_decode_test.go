@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// test/clients/CMakeLists.txt lists these tests by name.
+//go:build !race
+
 package mcomp
 
 import (
@@ -17,6 +20,9 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	found := func(entry *pbDictEntry) *pbResponse {
 		return &pbResponse{Id: 1 << 40, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGet{DictGet: &pbDictGetResult{Entry: entry}}}
 	}
+	many := func(entries ...*pbDictEntry) *pbResponse {
+		return &pbResponse{Id: 9, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGetMany{DictGetMany: &pbDictGetManyResult{Entries: entries}}}
+	}
 	data, integer := &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, &pbValue{Value: &pbValue_Integer{Integer: -3}}
 	committed := pbTransactionResult_OUTCOME_COMMITTED
 	usual := []*pbResponse{
@@ -26,6 +32,8 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 		found(&pbDictEntry{Value: data, Version: 5}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Text{}}, Version: 5, LeftMs: 1000}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Json{Json: make([]byte, 5000)}}, Version: 5}),
+		many(&pbDictEntry{Value: data, Version: 5}, &pbDictEntry{}, &pbDictEntry{Value: integer, Version: 1 << 50, LeftMs: 7},
+			&pbDictEntry{Value: &pbValue{Value: &pbValue_Text{}}, Version: 1}, &pbDictEntry{Value: &pbValue{Value: &pbValue_Json{Json: []byte("[]")}}}),
 	}
 	others := []*pbResponse{
 		{}, {Id: 3, Status: pbStatus_STATUS_ABORTED, Message: "x"},
@@ -35,6 +43,7 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Entry: &pbDictEntry{Value: data}}}}),
 		done(&pbTransactionResult{Outcome: committed, Answer: []byte{1}, Steps: []*pbStepResult{{}}}),
 		found(nil), found(&pbDictEntry{Value: integer, Version: 5}), found(&pbDictEntry{Key: []byte("k"), Value: data}), found(&pbDictEntry{Version: 5}),
+		many(&pbDictEntry{Key: []byte("k"), Value: data}),
 	}
 	random := rand.New(rand.NewSource(1))
 	for i, response := range append(usual, others...) {

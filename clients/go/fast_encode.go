@@ -108,8 +108,8 @@ func appendPut(b []byte, put *pbDictPut) []byte {
 		b = appendNumber(b, 4, 1)
 	case *pbDictPut_IfPresent:
 		b = appendNumber(b, 5, 1)
-	case *pbDictPut_IfVersion: // encoded even if it is 0
-		b = protowire.AppendVarint(protowire.AppendTag(b, 6, protowire.VarintType), only.IfVersion)
+	case *pbDictPut_IfVersion:
+		b = appendNumber(b, 6, only.IfVersion)
 	}
 	return b
 }

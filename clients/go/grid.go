@@ -40,7 +40,7 @@ type Grid struct {
 
 	refusesJobs bool                                   // Close has begun
 	takes       map[context.Context]context.CancelFunc // calls of Take in progress
-	taking      sync.WaitGroup                         // counts these calls
+	taking      sync.WaitGroup                         // counts these calls, and their requests that outlive them
 }
 
 // Open makes a client of the grid that a configuration file describes, and waits until one of its nodes has confirmed that. In place of the path there may be a

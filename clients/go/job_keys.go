@@ -72,7 +72,8 @@ func (q *Queue) Schedule(ctx context.Context, key string, every time.Duration, v
 	}
 }
 
-// Get looks up a job without taking it. found is false if there is no such job, for example because it is done.
+// Get looks up a job without taking it. found is false if there is no such job, for example because it is done. To remove a job that may be
+// running, use Cancel: Done and Retry would take it away from its worker.
 func (q *Queue) Get(ctx context.Context, number uint64) (job *Job, found bool, err error) {
 	return q.get(ctx, &pbJobGet_Number{Number: number})
 }

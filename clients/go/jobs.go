@@ -124,14 +124,14 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 // Take returns the next job, waiting up to `wait` for one, or fails with NotFound. The job's lease is renewed until Done or Retry is called. If the node is
 // down, Take keeps trying for the whole wait, even beyond Config.Timeout. Most workers should use Work instead.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
-	return q.grid.takeUnlessClosed(ctx, func(ctx context.Context) (*Job, error) { return q.take(ctx, wait, nil) })
+	return q.grid.takeUnlessClosed(ctx, func(ctx context.Context) (*Job, error) { return q.take(ctx, wait, &q.grid.taking) })
 }
 
 func takeCancelled(ctx context.Context) error {
 	return failf(ended(ctx), "%s", cancelled(ctx)).within(ctx).of("job_take", nil, nil)
 }
 
-// take implements Take. If unsettled is not nil, it counts a cancelled request until the job that it may still receive has been requeued.
+// take implements Take. unsettled counts a cancelled request until the job that it may still receive has been requeued.
 func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.WaitGroup) (*Job, error) {
 	leaseMs, fail := q.leaseMs()
 	if fail == nil {
@@ -209,6 +209,12 @@ func (q *Queue) processJob(ctx context.Context, job *Job, do func(context.Contex
 	if reason == nil {
 		reason = job.runHandler(ctx, do)
 	}
+	return q.finishJob(ctx, job, reason)
+}
+
+// finishJob completes or retries a job whose handler has returned `reason`. It waits for a node that is down.
+func (q *Queue) finishJob(ctx context.Context, job *Job, reason error) error {
+	defer job.hold.release()
 	if job.hold.finished.Load() { // the function called Done or Retry itself
 		if reason != nil {
 			q.failed(job, reason)

@@ -177,8 +177,7 @@ func TestJobsFail(t *testing.T) {
 
 // A program that shuts down requeues its jobs immediately, and the attempt does not count.
 func TestJobsAreRequeuedOnShutdown(t *testing.T) {
-	defer func(usual time.Duration) { jobReleaseTimeout = usual }(jobReleaseTimeout)
-	jobGracePeriod, jobReleaseTimeout = patience, patience
+	setForTest(t, &jobReleaseTimeout, patience)
 	s, g := serve(t, 1, "8MiB")
 	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: 24 * time.Hour})
 	_, err := mails.Put(ctx, "x")
@@ -227,8 +226,7 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 
 // Close cancels a waiting Take, which must not keep a job that Close requeues or that arrives concurrently.
 func TestCloseCancelsTake(t *testing.T) {
-	defer func(usual time.Duration) { jobReleaseTimeout = usual }(jobReleaseTimeout)
-	jobReleaseTimeout = patience
+	setForTest(t, &jobReleaseTimeout, patience)
 	s, g := serve(t, 1, "8MiB")
 	ctx, options := patient(t), &JobOptions{Lease: 24 * time.Hour}
 	mails := g.Jobs("mails", options)

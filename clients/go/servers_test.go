@@ -147,6 +147,7 @@ var shared *servers
 
 // The examples have a grid of their own.
 func TestMain(m *testing.M) {
+	jobGracePeriod = patience
 	if os.Getenv("MCOMP_TEST_TRANSFERS")+os.Getenv("MCOMP_TEST_HOLDER") != "" {
 		os.Exit(m.Run())
 	}

@@ -105,11 +105,15 @@ func (n *node) giveLane(l *lane) {
 func (l *lane) next(ctx context.Context, c *conn) (transactionId, *Error) {
 	s := l.session
 	select {
-	case s.lock <- struct{}{}:
-		defer func() { <-s.lock }()
-	case <-ctx.Done():
-		return transactionId{}, s.node.unreachable(ctx)
+	case s.lock <- struct{}{}: // tried first, so that an expired ctx is not reported as an unreachable node
+	default:
+		select {
+		case s.lock <- struct{}{}:
+		case <-ctx.Done():
+			return transactionId{}, s.node.unreachable(ctx)
+		}
 	}
+	defer func() { <-s.lock }()
 	contact := time.Unix(0, s.contact.Load())
 	idle := time.Since(contact)
 	if s.generation == 0 || idle > sessionIdle || (idle > sessionLost && contact.Before(c.since)) {

@@ -33,28 +33,34 @@ func (e *StepError) Is(target error) bool {
 
 // A stepItem is a transaction item that modifies a dictionary, queue or log.
 type stepItem struct {
-	target   *structure
-	selector partSelector
-	step     *pbStep     // Part is set once the region has been looked up
-	region   *partRegion // region of the part, once looked up
-	fail     *Error      // set if the item is invalid
-	text     string      // key or name, for error messages
-	onResult func(*pbStepResult)
-	job      *Job // job that the item completes or requeues, if any
+	target    *structure
+	selector  partSelector
+	step      *pbStep     // Part is set once the region has been looked up
+	region    *partRegion // region of the part, once looked up
+	fail      *Error      // set if the item is invalid
+	text      string      // key or name, for error messages
+	byVersion bool        // the step requires a version
+	onResult  func(*pbStepResult)
+	job       *Job // job that the item completes or requeues, if any
 }
 
 func (s *stepItem) item() Item { return Item{kind: step, step: s} }
 
+func (d *Dict) newItem(key string, step *pbStep, byVersion bool) *stepItem {
+	return &stepItem{target: &d.structure, selector: partSelector{key: key}, step: step, text: key, byVersion: byVersion}
+}
+
 // PutEntry is Dict.Put as an item of Transact. If its condition does not hold, the transaction aborts with a StepError.
 func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
-	put, fail := d.newPutStep(key, value, options)
-	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: put, fail: fail, text: key}).item()
+	s := d.newItem(key, nil, false)
+	s.step, s.byVersion, s.fail = d.newPutStep(key, value, options)
+	return s.item()
 }
 
 // AddToEntry is Dict.Add or Dict.AddFloat as an item of Transact. The result is stored in *sum unless sum is nil.
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
-	s := &stepItem{target: &d.structure, selector: partSelector{key: key}, text: key}
+	s := d.newItem(key, nil, false)
 	s.step, s.fail = d.newAddStep(change, options)
 	if _, real := any(delta).(float64); real {
 		change.Delta = &pbDictAdd_Real{Real: float64(delta)}
@@ -76,18 +82,18 @@ func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, o
 // DeleteEntry is Dict.Delete as an item of Transact.
 func DeleteEntry(d *Dict, key string) Item {
 	remove := &pbDictRemove{Key: []byte(key)}
-	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
+	return d.newItem(key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, false).item()
 }
 
 // DeleteEntryIfVersion is like DeleteEntry, but aborts the transaction as CheckEntry does.
 func DeleteEntryIfVersion(d *Dict, key string, version uint64) Item {
-	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: newRemoveIfVersionStep(key, version), text: key}).item()
+	return d.newItem(key, newRemoveIfVersionStep(key, version), true).item()
 }
 
 // CheckEntry is an item of Transact that changes nothing. Unless the entry has this version, the transaction aborts with a StepError that matches
 // ErrVersionMismatch. Version 0 requires that the key is missing.
 func CheckEntry(d *Dict, key string, version uint64) Item {
-	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: newCheckStep(key, version), text: key}).item()
+	return d.newItem(key, newCheckStep(key, version), true).item()
 }
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
@@ -274,7 +280,7 @@ func (s *stepItem) toError(reason refusedStep) error {
 	if reason.refusal == pbRefusal_REFUSAL_JOB_LOST {
 		return &StepError{reason.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended", nil}
 	}
-	fail := refusalError(reason.refusal).toError(s.text, s.step)
+	fail := refusalError(reason.refusal).toError(s.text, s.byVersion)
 	return &StepError{reason.item, fail.Status, fail.Text, fail.Err}
 }
 

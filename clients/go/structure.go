@@ -22,12 +22,12 @@ func (r refusalError) Error() string { return pbRefusal(r).String() }
 type stepWait struct {
 	until     time.Time
 	late      func(*pbStepResult) // receives the result if the step commits after the caller has returned
-	unsettled *sync.WaitGroup     // if not nil, counts the step from then on, until its outcome is known and `late` has returned
+	unsettled *sync.WaitGroup     // counts the step from then on, until its outcome is known and `late` has returned
 }
 
 // outliveCaller records that the step continues in the background, until the returned function is called. w may be nil.
 func (w *stepWait) outliveCaller() (settled func()) {
-	if w == nil || w.unsettled == nil {
+	if w == nil {
 		return func() {}
 	}
 	w.unsettled.Add(1)

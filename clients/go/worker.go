@@ -43,7 +43,7 @@ func (g *Grid) Worker(queues ...*Queue) *Worker {
 // When ctx is done, Run takes no more jobs, and returns nil once the running job has finished. The context passed to `do` is cancelled only after the grace
 // period. If `do` then returns an error, or has not returned a second later, the job is requeued and the attempt does not count.
 //
-// Run waits for nodes that are down. It returns an error if a queue becomes unusable, the grid is closed, or the last job could not be completed.
+// Run waits for nodes that are down. It returns an error if a queue becomes unusable, or if the grid is closed.
 func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
 	if len(w.queues) == 0 {
 		return failf(InvalidArgument, "a worker needs at least one queue").of("job_take", nil, nil)
@@ -57,7 +57,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	working, stopWorking := withGracePeriod(ctx, grace)
 	defer stopWorking()
 	r := &workerRun{Worker: w, ctx: ctx, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
-	defer r.awaitCancelledTakes()
+	defer waitAtMost(&r.unsettled, workerNodeTimeout) // if the process exited earlier, a job could lose an attempt
 	go r.requeueOverdueJob(working)
 	for {
 		job, err := w.grid.takeUnlessClosed(ctx, r.nextJob)
@@ -69,7 +69,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 		case ctx.Err() != nil: // the job arrived just as the worker stopped, and is requeued
 			return job.hold.queue.processJob(ctx, job, do)
 		}
-		if err = job.hold.queue.processJob(working, job, r.runJob); err != nil {
+		if err = r.finishJob(working, job, r.runJob(working, job)); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,8 @@ type workerRun struct {
 	do        func(context.Context, *Job) error
 	states    []queueState
 	wakeups   chan queueWakeup
-	cancelled sync.WaitGroup      // cancelled takes whose job, if any, has yet to be requeued
+	current   int                 // index of the queue of the last job
+	unsettled sync.WaitGroup      // background requests: cancelled takes, whose job must be requeued, and completions
 	running   atomic.Pointer[Job] // the job that `do` is processing
 }
 
@@ -100,7 +101,7 @@ type queueWakeup struct {
 // nextJob waits for a job from the first queue that has one.
 func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 	if len(r.queues) == 1 {
-		return r.queues[0].take(ctx, jobForever, &r.cancelled)
+		return r.queues[0].take(ctx, jobForever, &r.unsettled)
 	}
 	for {
 		for len(r.wakeups) > 0 {
@@ -110,6 +111,7 @@ func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 		}
 		for i := range r.queues {
 			if job, err := r.tryQueue(ctx, i); job != nil || err != nil {
+				r.current = i
 				return job, err
 			}
 		}
@@ -134,16 +136,20 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 	}
 	limited, cancel := context.WithTimeout(ctx, workerNodeTimeout)
 	defer cancel()
-	job, err := r.queues[index].take(limited, 0, &r.cancelled)
+	job, err := r.queues[index].take(limited, 0, &r.unsettled)
 	switch {
 	case errors.Is(err, NotFound):
 		return nil, nil
 	case isOutage(err) && ctx.Err() == nil:
-		r.states[index].down = true
-		r.watch(index)
+		r.markDown(index)
 		return nil, nil
 	}
 	return job, err
+}
+
+func (r *workerRun) markDown(index int) {
+	r.states[index].down = true
+	r.watch(index)
 }
 
 // watch starts waiting for a job in a queue, unless an earlier wait is still pending.
@@ -160,9 +166,47 @@ func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
 }
 
 func (r *workerRun) runJob(ctx context.Context, job *Job) error {
+	panicked := true
 	r.running.Store(job)
-	defer r.running.Store(nil)
-	return r.do(ctx, job)
+	defer func() {
+		if r.running.Store(nil); panicked { // let the lease expire, so that the attempt counts
+			job.hold.release()
+		}
+	}()
+	reason := job.runHandler(ctx, r.do)
+	panicked = false
+	return reason
+}
+
+// finishJob completes or retries a job. If its node does not respond and there are other queues to serve, this continues in the background.
+func (r *workerRun) finishJob(ctx context.Context, job *Job, reason error) error {
+	q := job.hold.queue
+	if len(r.queues) == 1 {
+		return q.finishJob(ctx, job, reason)
+	}
+	finished, detached := make(chan error), make(chan struct{})
+	r.unsettled.Add(1)
+	go func() {
+		defer r.unsettled.Done()
+		err := q.finishJob(ctx, job, reason)
+		select {
+		case finished <- err:
+		case <-detached:
+			if err != nil {
+				q.failed(job, err)
+			}
+		}
+	}()
+	timer := time.NewTimer(workerNodeTimeout)
+	defer timer.Stop()
+	select {
+	case err := <-finished:
+		return err
+	case <-timer.C:
+		close(detached)
+		r.markDown(r.current)
+		return nil
+	}
 }
 
 // requeueOverdueJob returns the running job to its queue if its handler ignores the end of the grace period, since the process is about to be killed.
@@ -177,9 +221,6 @@ func (r *workerRun) requeueOverdueJob(working context.Context) {
 		job.hold.release()
 	}
 }
-
-// awaitCancelledTakes keeps the process from exiting while the node may have handed it a job, which would lose an attempt.
-func (r *workerRun) awaitCancelledTakes() { waitAtMost(&r.cancelled, workerNodeTimeout) }
 
 // awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down.
 func (q *Queue) awaitJob(ctx context.Context) error {

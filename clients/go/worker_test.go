@@ -52,7 +52,6 @@ func expectEqual(t *testing.T, got, want any) {
 
 func TestWorker(t *testing.T) {
 	setForTest(t, &workerNodeTimeout, patience)
-	setForTest(t, &jobGracePeriod, patience)
 	s, g := serve(t, 1, "32MiB")
 	options := &JobOptions{Attempts: 1, Lease: 24 * time.Hour, Failed: func(*Job, error) {}}
 	high, low := g.Jobs("high", options), g.Jobs("low", options)
@@ -164,22 +163,33 @@ func testWorkerStopsWhileTaking(t *testing.T, g *Grid, high, low *Queue) {
 	}
 }
 
+// A node dies while the worker has a job of its queue. A second worker starts during the outage.
 func TestWorkerSkipsQueueWhoseNodeIsDown(t *testing.T) {
 	setForTest(t, &workerNodeTimeout, 300*time.Millisecond)
 	s, g := serve(t, 2, "8MiB")
 	options := &JobOptions{Lease: 24 * time.Hour}
-	queues := []*Queue{g.Jobs("a", options), g.Jobs("d", options)} // these names select different nodes
-	putJobs(t, queues[0], "first")
-	putJobs(t, queues[1], "second")
+	down, up := g.Jobs("a", options), g.Jobs("d", options) // these names select different nodes
+	expectCounts(t, up, JobCounts{})
+	putJobs(t, down, "first")
 	region, err := g.Region(patient(t), "jobs/a")
 	check(t, err)
 	node := g.nodeAt(region.Address).number
-	s.do(t, "kill", node)
-	jobs, stop := startWorker(t, g.Worker(queues...))
-	expectEqual(t, <-jobs, "d:second")
-	putJobs(t, queues[1], "third")
+	ctx, cancel := context.WithCancel(patient(t))
+	defer cancel()
+	check(t, g.Worker(down, up).Run(ctx, func(_ context.Context, job *Job) error {
+		if job.Queue == down.name {
+			s.do(t, "kill", node)
+			putJobs(t, up, "second")
+		} else {
+			cancel()
+		}
+		return nil
+	}))
+	jobs, stop := startWorker(t, g.Worker(down, up))
+	putJobs(t, up, "third")
 	expectEqual(t, <-jobs, "d:third")
 	s.do(t, "start", node)
-	expectEqual(t, <-jobs, "a:first")
+	putJobs(t, down, "fourth")
+	expectEqual(t, <-jobs, "a:fourth")
 	check(t, stop())
 }

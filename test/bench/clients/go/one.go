@@ -74,7 +74,7 @@ func mcompCalls(ctx context.Context) calls {
 		},
 		"put": func(ctx context.Context, rng *rand.Rand) error { return texts.Put(ctx, key(rng), entry) },
 		"get_many": func(ctx context.Context, rng *rand.Rand) error {
-			var found map[string][]byte
+			var found map[string]any
 			return texts.GetMany(ctx, someKeys(rng), &found)
 		},
 		"put_many": func(ctx context.Context, rng *rand.Rand) error {

@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/big"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// The scenarios in test/clients cover what all languages share. These tests cover Go's types, concurrency and failures.
+
+func numberedEntries(count, valueBytes int) (keys []string, entries map[string]string) {
+	entries = map[string]string{}
+	for i := 0; i < count; i++ {
+		keys = append(keys, fmt.Sprint("key ", i))
+		entries[keys[i]] = fmt.Sprintf("%0*d", valueBytes, i)
+	}
+	return keys, entries
+}
+
+func expectRoundTrip[K ~string, V any](t *testing.T, d *Dict, entries map[K]V) {
+	t.Helper()
+	keys := []string{"missing"}
+	for key := range entries {
+		keys = append(keys, string(key))
+	}
+	got := map[K]V{"stale": *new(V)}
+	check(t, d.PutMany(patient(t), entries), d.GetMany(patient(t), keys, &got))
+	expectEqual(t, got, entries)
+}
+
+func TestBatches(t *testing.T) {
+	_, g := serve(t, 2, "16MiB")
+	ctx, d := patient(t), g.Dict("d", DictNodes(AllNodes))
+	expectRoundTrip(t, d, map[string][]byte{"a": {0, 255}, "\xff": {}, "long": make([]byte, batchValueMax+1), "limit": make([]byte, batchValueMax)})
+	expectRoundTrip(t, d, map[string]string{"a": "grün", strings.Repeat("k", dictKeyMax): ""})
+	expectRoundTrip(t, d, map[named]int{"a": 0, "b": -7})
+	expectRoundTrip(t, d, map[string]cart{"a": {[]int{3, 7}}, "b": {[]int{1}}, "c": {}})
+	expectRoundTrip(t, d, map[string]any{"a": 0.5, "b": "x", "c": nil})
+	var texts map[string]string
+	check(t, d.Clear(ctx), d.Put(ctx, "number", 1))
+	for i, err := range []error{
+		d.GetMany(ctx, []string{"number"}, &texts), d.GetMany(ctx, nil, texts), d.GetMany(ctx, nil, nil), d.GetMany(ctx, nil, new(map[int]int)),
+		d.PutMany(ctx, nil), d.PutMany(ctx, []string{"a"}), d.PutMany(ctx, map[string]string{"a": "x", "b": "\xff"}),
+		d.PutMany(ctx, map[string][]byte{"a": nil, "b": make([]byte, valueBytesMax+1)}), d.PutMany(ctx, map[string]int{"a": 1, "": 2}),
+		d.PutMany(ctx, map[string]int{"a": 1}, IfAbsent), d.PutMany(ctx, map[string]int{"a": 1}, KeepExpiry), d.PutMany(ctx, map[string]int{"a": 1}, Expire(0)),
+	} {
+		if fail := new(Error); !errors.As(err, &fail) || fail.Status != InvalidArgument || !fail.Unchanged() {
+			t.Error(i, err)
+		}
+	}
+	if count, err := d.Len(ctx); count != 1 || texts != nil {
+		t.Error(count, texts, err)
+	}
+
+	var requests atomic.Int32
+	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op == "dict_get_many" {
+			requests.Add(1)
+		}
+		return next(ctx)
+	}})
+	_, entries := numberedEntries(100, 10)
+	expectRoundTrip(t, d, entries)
+	expectEqual(t, requests.Load(), int32(2))
+
+	keys, entries := numberedEntries(3*batchKeysMax, 10)
+	expectRoundTrip(t, d, entries)
+	found, err := d.DeleteMany(ctx, append(keys, keys[0], "missing"))
+	check(t, err)
+	expectEqual(t, found, len(keys))
+}
+
+// The dictionary outgrows its node during a batch. A second handle still has the old parts when it reads, and a third when it clears.
+func TestBatchesFollowSplits(t *testing.T) {
+	_, g := serveWith(t, `{"nodes": 3, "segment_size": "8MiB", "migration": "full"}`)
+	ctx, writer, reader, clearer := patient(t), g.Dict("d"), g.Dict("d"), g.Dict("d")
+	check(t, reader.Clear(ctx), clearer.Clear(ctx))
+	keys, entries := numberedEntries(2800, 3000)
+	var got map[string]string
+	check(t, writer.PutMany(ctx, entries), reader.GetMany(ctx, keys, &got))
+	expectEqual(t, got, entries)
+	check(t, clearer.Clear(ctx))
+	if count, err := reader.Len(ctx); count != 0 || err != nil || len(reader.cache.parts) < 2 {
+		t.Error(count, err, len(reader.cache.parts))
+	}
+}
+
+// A batch that reaches only one of its nodes reports that it has changed something.
+func TestBatchDuringOutage(t *testing.T) {
+	s, g := serve(t, 2, "8MiB")
+	d := g.Dict("d", DictNodes(AllNodes))
+	keys, entries := numberedEntries(50, 10)
+	check(t, d.Clear(patient(t)))
+	ctx, cancel := context.WithCancel(patient(t))
+	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op == "dict_put_many" && call.Node == 0 {
+			defer cancel()
+		}
+		return next(ctx)
+	}})
+	s.do(t, "kill", 1)
+	if fail := new(Error); !errors.As(d.PutMany(ctx, entries), &fail) || fail.Unchanged() || fail.Node != 1 {
+		t.Error(fail)
+	}
+	var got map[string]string
+	read := make(chan error)
+	go func() { read <- d.GetMany(patient(t), keys, &got) }()
+	s.do(t, "start", 1)
+	if check(t, <-read); len(got) == 0 || len(got) == len(keys) {
+		t.Error(got)
+	}
+}
+
+func TestUpdate(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, d := patient(t), g.Dict("d", Expire(time.Hour))
+	const writers, rounds = 4, 10
+	concurrently(writers, func(writer int) {
+		for i := 0; i < rounds; i++ {
+			var counts map[string]int
+			err := d.Update(ctx, "counts", &counts, func(found bool) error {
+				if !found {
+					counts = map[string]int{}
+				}
+				counts[fmt.Sprint(writer)]++
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	var counts map[string]int
+	refusal := errors.New("no")
+	expectEqual(t, d.Update(ctx, "counts", &counts, func(bool) error { return refusal }), refusal)
+	expectEqual(t, counts, map[string]int{"0": rounds, "1": rounds, "2": rounds, "3": rounds})
+
+	// The entry is removed between the read and the write, and the second attempt must not see the first one's value.
+	check(t, d.Update(ctx, "counts", &counts, func(found bool) (err error) {
+		if found {
+			_, err = d.Delete(ctx, "counts")
+		} else if counts != nil {
+			t.Error(counts)
+		}
+		return err
+	}))
+
+	var sum big.Int // only its pointer has a marshaler
+	double := func(bool) error { sum.Lsh(&sum, 1); return nil }
+	expectTTL := func(from, to time.Duration) {
+		t.Helper()
+		if left, found, err := d.TTL(ctx, "sum"); !found || left < from || left > to {
+			t.Error(left, found, err)
+		}
+	}
+	check(t, d.Put(ctx, "sum", big.NewInt(21), Expire(100*time.Hour)), d.Update(ctx, "sum", &sum, double))
+	expectTTL(99*time.Hour, 100*time.Hour)
+	check(t, d.Update(ctx, "sum", &sum, double, Expire(10*time.Hour)))
+	expectTTL(9*time.Hour, 10*time.Hour)
+	expectEqual(t, sum.String(), "84")
+
+	entry, _, err := d.Entry(ctx, "sum")
+	check(t, err)
+	for _, err := range []error{
+		d.Put(ctx, "sum", 1, IfVersion(0)), d.Put(ctx, "sum", 1, IfVersion(entry.Version+1), KeepExpiry), d.Put(ctx, "none", 1, IfVersion(entry.Version)),
+		g.Transact(ctx, CheckEntry(d, "none", 1)), g.Transact(ctx, DeleteEntryIfVersion(d, "sum", 0)),
+	} {
+		if !errors.Is(err, ErrVersionMismatch) || !errors.Is(err, Aborted) {
+			t.Error(err)
+		}
+	}
+	if err = d.Put(ctx, "sum", 1, IfAbsent); errors.Is(err, ErrVersionMismatch) {
+		t.Error(err)
+	}
+}
+
+func TestOperationsThatTheServerLacks(t *testing.T) {
+	_, g := serveWith(t, `{"segment_size": "8MiB", "tls": false, "unknown": ["dict_get_many", "job_wait"]}`)
+	ctx := patient(t)
+	for _, err := range []error{g.Dict("d").GetMany(ctx, []string{"a"}, new(map[string]any)), g.Worker(g.Jobs("a", nil), g.Jobs("b", nil)).Run(ctx, nil)} {
+		if !errors.Is(err, Unimplemented) || !strings.Contains(err.Error(), "upgrade the servers first") {
+			t.Error(err)
+		}
+	}
+}
