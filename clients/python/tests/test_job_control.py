@@ -120,26 +120,25 @@ class JobControl(unittest.TestCase):
                     self.assertRaises(error, call)
 
     def test_schedules_survive_an_outage(self):
-        async def main():
-            async with aio.Grid(self.real.config, timeout=0.5) as grid, grid.jobs("async").schedule("k", 1, 0.05):
-                await asyncio.to_thread(observe)
+        async def main(other):
+            async with aio.Grid(self.real.config, timeout=0.5) as grid, grid.jobs("async").schedule("k", 1, 0.05) as schedule:
+                await asyncio.to_thread(observe, (other, schedule))
 
         def wait_for_jobs():
             for queue in (self.work, self.grid.jobs("async")):
                 wait_until(lambda queue=queue, before=queue.counts().waiting: queue.counts().waiting > before + 1)
 
-        def observe():
+        def observe(schedules):
             wait_for_jobs()
             self.real.kill()
-            logs.output.clear()
-            wait_until(lambda: all(f"waiting for the node of jobs/{name}" in str(logs.output) for name in ("work", "async")))
+            wait_until(lambda: all(schedule._waiting.had_outage for schedule in schedules))
             self.real.start()
             wait_for_jobs()
         self.work.counts()
         self.grid.jobs("async").counts()
-        with self.assertLogs("mcomp", logging.WARNING) as logs, mcomp.Grid(self.real.config, timeout=0.5) as grid:
+        with mcomp.Grid(self.real.config, timeout=0.5) as grid:
             with grid.jobs("work").schedule("k", 1, timedelta(milliseconds=50)) as schedule:
-                asyncio.run(main())
+                asyncio.run(main(schedule))
             wait_until(lambda: not schedule._thread.is_alive())
             schedule = grid.jobs("work").schedule("k", 1, 0.05)
         wait_until(lambda: not schedule._thread.is_alive())

@@ -22,6 +22,7 @@ from mcomp import aio
 from mcomp._structures import leases, shutdown
 
 MIB, DAY_S = 1 << 20, 86400
+BYTECODE_CACHE = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": os.path.join(os.path.dirname(real.program("mcomp")), "..", "..", "clients", "pycache")}
 PRELUDE = f"""
 import asyncio, os, signal, sys, threading
 import mcomp, mcomp.aio
@@ -236,9 +237,9 @@ class Signals(Base):
         """Starts a program, and waits until it says that its jobs are running."""
         for _ in range(jobs):
             self.high.put("x")
-        process = self.enterContext(subprocess.Popen([sys.executable, "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)], stdin=subprocess.PIPE,
-                                                     stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0,
-                                                     env={**os.environ, "PYTHONPATH": str(support.PACKAGE)}))
+        command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)]  # fork() may warn
+        process = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0,
+                                                     env={**os.environ, "PYTHONPATH": str(support.PACKAGE), **BYTECODE_CACHE}))
         self.addCleanup(process.kill)
         for _ in range(jobs):
             self.expect(process, "running")
@@ -252,13 +253,14 @@ class Signals(Base):
         self.assertEqual((*process.communicate(timeout=PATIENCE_S), process.returncode), (output.encode(), b"", status))
 
     def test_the_running_job_is_finished_and_the_programs_handler_is_called(self):
-        for number, text in ((signal.SIGINT, "worker(mcomp.Grid(**OPTIONS)).run(work)"), (signal.SIGTERM, "worker(mcomp.Grid(**OPTIONS)).run(work)"),
-                             (signal.SIGINT, "asyncio.run(worker(mcomp.aio.Grid(**OPTIONS)).run(work))")):
+        blocking, with_asyncio = "(own := worker(mcomp.Grid(**OPTIONS))).run(work)", "asyncio.run((own := worker(mcomp.aio.Grid(**OPTIONS))).run(work))"
+        for number, text in ((signal.SIGINT, blocking), (signal.SIGTERM, blocking), (signal.SIGINT, with_asyncio)):
             process = self.start(f"""
                 signal.signal(signal.SIGTERM, lambda *_: say("handler"))
                 def work(_):
                     say("running")
-                    sys.stdin.read()
+                    while not own.stopping:
+                        threading.Event().wait(0.01)
                 {text}""")
             self.high.put("next")
             process.send_signal(number)
@@ -316,7 +318,9 @@ class Signals(Base):
             grid.worker("low", grace=DAY_S).run(lambda _: os.kill(os.getpid(), signal.SIGTERM))
             say("stopped")
             thread.join()
-            hang()""")
+            say("running")
+            while True:
+                threading.Event().wait(0.01)""")
         self.expect(process, "stopped")
         process.stdin.write(b"\n")
         self.expect(process, "running")

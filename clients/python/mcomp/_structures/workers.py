@@ -105,6 +105,7 @@ class BaseLoop:
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
         self.unsettled: list[Lease] = []  # leases that were handed to a renewer thread
         self.is_woken = False
+        self.return_at = math.inf  # monotonic time at which the monitor thread returns an overdue job
 
     def wake(self) -> None:
         """Makes the loop notice that its worker has stopped. Called by the monitor thread."""
@@ -131,16 +132,15 @@ class BaseLoop:
             self.wake()
         if now < deadline:
             return deadline
-        lease = None if job is None or job._ended else job._lease
-        if job is None or lease is None or lease.is_handed_over:
+        if job is None or job._ended or job._lease is None:
             return math.inf
         if not job._is_overdue:
-            job._is_overdue = True
+            job._is_overdue, self.return_at = True, now + UNWIND_S
             logger().warning("%r has not finished within its worker's grace period, and is returned to the queue", job)
-        if now < deadline + UNWIND_S:
-            self.interrupt(job)
-        else:
-            lease.hand_over(lease.ending or UNUSED)
+        self.interrupt(job)
+        if now >= self.return_at:
+            self.return_at = math.inf
+            job._lease.hand_over(job._lease.ending or UNUSED)
         return now + INTERRUPT_INTERVAL_S
 
     def take_failed(self, source: Source, error: Error) -> float:
