@@ -35,10 +35,13 @@ add_executable(across_nodes across_nodes/c/main.c)
 target_link_libraries(across_nodes PRIVATE mcomp_shared mcomp_flags)
 add_executable(default_grid default_grid/c/main.c)
 target_link_libraries(default_grid PRIVATE mcomp_shared mcomp_flags)
+add_executable(shutdown_worker shutdown/c/main.c)
+target_link_libraries(shutdown_worker PRIVATE mcomp_shared mcomp_flags)
 mcomp_client_test(default_grid node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/default_grid.py)
 mcomp_client_test(scenarios node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/scenarios.py)
 mcomp_client_test(under_faults node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/under_faults.py)
 mcomp_client_test(across_nodes node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/across_nodes.py)
+mcomp_client_test(shutdown node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/shutdown.py)
 mcomp_client_test(growth node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/growth.py)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
