@@ -151,16 +151,20 @@ static struct block_state *block_of(struct txn_context *context, const struct st
     return *copy ? block : NULL;
 }
 
-static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state, struct access *access)
+/** Records that the step uses the block that an access has looked up. */
+static enum segment_outcome use_block(struct txn_context *context, const struct step_state *state, struct access *access)
 {
-    enum segment_outcome outcome = (is_in_log(access) ? event_log_find : dict_lookup_find)(&access->lookup);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
     access->block = block_of(context, state, &access->lookup);
     if (access->block)
         return SEGMENT_DONE;
     (void)err_set(context->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     return SEGMENT_UNDONE;
+}
+
+static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state, struct access *access)
+{
+    enum segment_outcome outcome = (is_in_log(access) ? event_log_find : dict_lookup_find)(&access->lookup);
+    return outcome == SEGMENT_DONE ? use_block(context, state, access) : outcome;
 }
 
 static enum segment_outcome find_job_block(struct txn_context *context, const struct step_state *state, struct access *access, uint64_t number)
@@ -170,7 +174,14 @@ static enum segment_outcome find_job_block(struct txn_context *context, const st
     return find_block(context, state, access);
 }
 
-/** Looks up the blocks of a key's record and of the job that it names. */
+static bool puts_same_key(const struct step_state *earlier, const struct step_state *state)
+{
+    const struct job_details *one = &earlier->step->job.details, *other = &state->step->job.details;
+    return earlier->region == state->region && earlier->step->job.kind == JOB_PUT && one->key_bytes == other->key_bytes &&
+           memcmp(one->key, other->key, one->key_bytes) == 0;
+}
+
+/** Looks up the blocks of a key's record and of the job that it names. The step also uses the block of any job that an earlier step puts with the key. */
 static enum segment_outcome find_key_blocks(struct txn_context *context, struct step_state *state)
 {
     const struct job_details *details = &state->step->job.details;
@@ -179,6 +190,9 @@ static enum segment_outcome find_key_blocks(struct txn_context *context, struct 
     enum segment_outcome outcome = job_lookup_key(context->executor, &state->step->structure, details->key, details->key_bytes, &holder->number, context->err);
     if (outcome == SEGMENT_DONE && holder->number != 0)
         outcome = find_job_block(context, state, holder, holder->number);
+    for (const struct step_state *earlier = context->state; outcome == SEGMENT_DONE && earlier < state; earlier++)
+        if (puts_same_key(earlier, state))
+            outcome = use_block(context, state, earlier->access);
     return outcome == SEGMENT_DONE ? find_block(context, state, &state->access[ACCESS_KEY]) : outcome;
 }
 
@@ -374,11 +388,11 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
  *  transaction has changed the record since the lookup. */
 static struct access *find_holder(const struct txn_context *context, const struct step_state *state, uint64_t number)
 {
-    for (uint32_t i = (uint32_t)(state->access - context->access) + ACCESSES_OF_KEY; i-- > 0;) {
-        struct access *access = &context->access[i];
-        if (access->block && access->number == number && access->block->region == state->region)
-            return access;
-    }
+    if (state->access[ACCESS_HOLDER].number == number)
+        return &state->access[ACCESS_HOLDER];
+    for (const struct step_state *earlier = context->state; earlier < state; earlier++)
+        if (earlier->access->number == number && puts_same_key(earlier, state))
+            return earlier->access;
     return NULL;
 }
 

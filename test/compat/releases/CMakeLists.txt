@@ -7,3 +7,7 @@ foreach(kind Python CommandLine)
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 endforeach()
 set_tests_properties(releases-commandline PROPERTIES LABELS "compat/releases;long")
+
+add_test(NAME releases-job_records COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_job_records.py)
+set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
+  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")

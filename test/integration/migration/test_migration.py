@@ -339,12 +339,13 @@ class Following(MigrationTestCase):
         waiting.send("log_read", part=log, wait_ms=60000)
         for _ in range(3):
             waiting.send("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]}, wait_ms=60000)
+        waiting.send("job_wait", part=jobs, wait_ms=60000)
         self.assertEqual(waiting.call("status")["status"], "OK")
         self.grid.mcomp("region", "grow", "log/l", "2MiB")
         self.grid.mcomp("region", "grow", "jobs/q", "2MiB")
         # A request whose wait had run out would get NOT_FOUND too, but it would be late.
         waiting.socket.settimeout(45)
-        self.assertEqual([waiting.receive()["status"] for _ in range(4)], ["NOT_FOUND"] * 4)
+        self.assertEqual([waiting.receive()["status"] for _ in range(5)], ["NOT_FOUND"] * 5)
 
     def test_a_scan_continues_after_the_slot_table_has_grown(self):
         self.start(nodes=1, size=96 * MIB)
@@ -370,6 +371,31 @@ class Following(MigrationTestCase):
         taken = [self.step(new, "job_take", lease_ms=10 ** 7)["transaction"]["steps"][0]["jobs"][0] for _ in range(200)]
         self.assertEqual([job["number"] for job in taken], list(range(1, 201)))
         self.assertEqual({txn.said(self.step(new, "job_done", number=job["number"], token=job["token"])) for job in taken}, {"COMMITTED"})
+
+    def test_a_queue_grows_for_error_texts_and_keeps_its_keys(self):
+        """The texts fill the queue, before and after a migration that doubles its slots."""
+        self.start(nodes=1, size=48 * MIB)
+        self.grid.mcomp("region", "create", "jobs/q", "320KiB", "--align", "64KiB")
+        part, error = self.open("jobs/q", jobs={"attempts": 1}), b"e" * 1000
+
+        def commit(kind, **fields):
+            nonlocal part
+            while (response := self.step(part, kind, **fields))["status"] in LOOK_AGAIN or (kind == "job_put_unique" and txn.said(response) == "ABORTED"):
+                part = self.open("jobs/q")
+            self.assertEqual(txn.said(response), "COMMITTED")
+            return response["transaction"]["steps"][0]
+
+        for number in range(600):
+            commit("job_put_unique", key=b"%d" % number, value={"integer": number})
+        for number in range(600):
+            if number == 400:
+                self.grid.mcomp("region", "create", "obstacle", "64", "--at", str(6 * MIB))
+                self.grid.mcomp("region", "grow", "jobs/q", "40MiB")
+            job = commit("job_take", lease_ms=10 ** 7)["jobs"][0]
+            commit("job_retry", number=job["number"], token=job["token"], error=error)
+        self.assertGreater(int.from_bytes(self.read(part["address"] + 36, 4), "little"), 8192)
+        jobs = [self.call(0, "job_get", part=part, key=b"%d" % number)["job_get"]["job"] for number in range(600)]
+        self.assertEqual([(job["value"]["integer"], len(job["error"])) for job in jobs], [(number, len(error)) for number in range(600)])
 
 
 class Policy(MigrationTestCase):

@@ -190,6 +190,17 @@ class RecreatedRegion(unittest.TestCase):
         mails.take().retry(0)
         self.assertEqual([job.data for job in mails.failed()], ["old"])
 
+    def test_queue_keeps_the_keys_of_old_and_new_jobs(self) -> None:
+        for key in ("old", "both"):
+            self.client.jobs("mails").put("old", key=key)
+        self.snapshot_and_drop("jobs/mails")
+        mails = self.client.jobs("mails")
+        for key in ("both", "new"):
+            mails.put("new", key=key)
+        self.assertEqual(self.restore("jobs/mails")["merged"], 2)
+        self.assertEqual([mails.put_unique(key, "again") for key in ("old", "both", "new")], [(1, False), (2, False), (4, False)])
+        self.assertEqual(mails.counts().waiting, 4)
+
     def test_text_that_an_old_client_stored_is_moved_unchanged(self) -> None:
         for kind, store in (("jobs", "put"), ("log", "append")):
             self.grid.mcomp(kind, store, "texts", "old")

@@ -221,6 +221,37 @@ class Structures(unittest.TestCase):
             found[" ".join(words)] = sorted(lines, key=json.dumps)
         return found
 
+    def test_keys_and_errors_of_jobs(self):
+        part, long_value = {"address": 65536, "length": 1 << 20}, {"data": bytes(range(250)) * 40}
+
+        def answers(node):
+            pages = [node.call("job_scan", part=part, only_failed=True, limit=2)["job_scan"]]
+            while pages[-1]["next"]:
+                pages.append(node.call("job_scan", part=part, only_failed=True, limit=2, **{"from": pages[-1]["next"]})["job_scan"])
+            self.assertEqual([len(page["jobs"]) for page in pages], [2, 2, 1])
+            gets = [node.call("job_get", part=part, **job)["job_get"] for job in ({"key": b"3"}, {"key": b"7"}, {"key": b"x"}, {"number": 1}, {"number": 99})]
+            return sorted((job for page in pages for job in page["jobs"]), key=lambda job: job["number"]), gets
+
+        with Grid(nodes=1, segment_size="4MiB", snapd=True) as grid, Connection(grid.port(0)) as node:
+            node.call("open_part", part=part, jobs={"attempts": 1})
+            for number in range(10):
+                node.call("execute_steps", items={"steps": [{"part": part, "job_put_unique": {"key": b"%d" % number, "value": long_value}}]})
+            for number in range(5):
+                job = node.call("execute_steps", items={"steps": [{"part": part, "job_take": {}}]})["transaction"]["steps"][0]["jobs"][0]
+                node.call("execute_steps", items={"steps": [{"part": part, "job_retry": {"number": job["number"], "token": job["token"], "error": b"no"}}]})
+            then = answers(node)
+            self.assertEqual((then[1][0]["job"]["error"], take(grid)["status"]), (b"no", "OK"))
+            port, = neighbours(1)
+            self.addCleanup(port.close)
+            with subprocess.Popen([program("mcomp"), "-c", grid.config, "serve", "newest", "-w", grid.path("past.cfg"), "--listen", f"127.0.0.1:{port.number}"],
+                                  stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+                try:
+                    self.assertIn("read-only", process.stdout.readline())
+                    with Connection(port.number) as past:
+                        self.assertEqual(answers(past), then)
+                finally:
+                    process.terminate()
+
     def test_lists_are_those_of_then(self):
         with Grid(nodes=2, segment_size="32MiB", snapd=True) as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             grid.mcomp("dict", "load", "carts", "-", "--format", "tsv", stdin=b"".join(b"user%d\t%d apples\n" % (i, i) for i in range(9000)))

@@ -21,6 +21,9 @@ def added(results):
 
 
 class JobControlTestCase(JobQueueTestCase):
+    def take(self, txn_id=None, **fields):
+        return super().take(txn_id, **{"lease_ms": HOUR_MS, **fields})
+
     def fail_next(self, error=b""):
         """Fails the next job of a queue with one attempt, and returns its number."""
         job = self.take()
@@ -83,6 +86,15 @@ class Keys(JobControlTestCase):
         self.assertEqual((result["refusal"], result["refused_step"]), (ABSENT, 1))
         self.assertEqual([(job["key"], job["value"]["data"]) for job in self.scan()], [(b"a", b""), (b"b", b"replaced")])
         self.assertEqual((self.get(key=b"d"), self.put_unique(b"d")[1]), (None, True))
+
+    def test_steps_see_each_other_in_a_queue_with_many_blocks(self):
+        self.open(length=3 * MIB)
+        for _ in range(5):
+            self.commit_all(*[("job_put", {"value": {"data": bytes(4000)}})] * 50)
+        for key in b"a", b"b", b"c", b"d", b"e":
+            self.assertEqual([is_new for _, is_new in added(self.commit_all(unique(key), unique(key)))], [True, False])
+            self.commit_all(unique(2 * key), ("job_cancel", {"key": 2 * key}))
+        self.assertEqual(self.counts(), (255, 0, 0, 0))
 
     def test_largest_transactions(self):
         self.open(length=3 * MIB)
@@ -240,11 +252,21 @@ class Failures(JobControlTestCase):
             self.assertEqual([len(page) for page in pages], sizes)
             self.assertEqual(sorted(int(job["error"]) for page in pages for job in page), list(range(25)))
 
+    def test_pages_separate_jobs_with_the_same_position(self):
+        """With this id as the seed, the hashes of jobs 30 and 32 have the same upper half."""
+        self.open()
+        self.part = {"address": 2 * MIB, "length": MIB, "id": 5547020}
+        self.call_ok("open_part", part=self.part, jobs={})
+        self.commit_all(*[("job_put", {"value": {"integer": 0}})] * 40)
+        numbers = [job["number"] for job, in self.pages(limit=1)]
+        self.assertEqual((sorted(numbers), abs(numbers.index(30) - numbers.index(32))), (list(range(1, 41)), 1))
+
 
 class Waits(JobControlTestCase):
     def start(self, operation, **fields):
         """Sends a request on a new connection, and checks that it waits."""
         connection = self.connect()
+        connection.socket.settimeout(LONG_MS / 1000 - 5)  # a request that nothing wakes would get the same result at the end of its wait
         connection.send(operation, **fields)
         connection.send("status")
         self.assertIn("node_status", connection.receive())
@@ -257,7 +279,7 @@ class Waits(JobControlTestCase):
         self.open()
         self.assertEqual([self.call_ok("job_wait", part=self.part, wait_ms=ms)["ready"] for ms in (0, 20)], [False, False])
         waiters = [self.start_wait() for _ in range(3)]
-        worker = self.start("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
+        worker = self.start("execute_steps", **self.request("job_take", wait_ms=LONG_MS, lease_ms=HOUR_MS))
         self.put("a")
         self.assertEqual(self.result(worker.receive())["steps"][0]["jobs"][0]["number"], 1)
         self.put("b")
@@ -270,7 +292,7 @@ class Waits(JobControlTestCase):
         self.put("x", delay_ms=200)
         self.assertTrue(self.result(waiter.receive())["ready"])
         self.take(lease_ms=1000)
-        self.assertTrue(self.call_ok("job_wait", part=self.part, wait_ms=LONG_MS)["ready"])
+        self.assertTrue(self.result(waiter.call("job_wait", part=self.part, wait_ms=LONG_MS))["ready"])
         self.assertEqual(self.take()["attempts"], 2)
 
     def test_cancelled_job_is_not_ready_and_a_drop_ends_the_wait(self):

@@ -7,7 +7,7 @@ import time
 from typing import Any
 
 from lib import case, txn
-from lib.job_queues import COMMITTED, FULL, HOUR_MS, JOB_LOST, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
+from lib.job_queues import COMMITTED, FAILED, FULL, HOUR_MS, JOB_LOST, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
 from lib.waiting import wait_until
 
 

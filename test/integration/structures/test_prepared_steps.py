@@ -183,6 +183,22 @@ class Decisions(PreparedStepsTestCase):
             numbers = sorted(other.receive()["transaction"]["steps"][0]["number"] for _ in range(5))
         self.assertEqual([*numbers, self.execute(0, put)[0]["number"]], list(range(61, 67)))
 
+    def test_a_job_key_is_held_until_the_decision(self) -> None:
+        self.open()
+        for sequence, commit in ((1, False), (2, True)):
+            put = self.step(0, JOBS, "job_put_unique", key=b"%d" % sequence, value={"data": bytes(5000)})
+            first, second = self.prepare_ok(0, sequence, put, put)
+            self.assertEqual((first["found"], second["found"], second["number"]), (False, True, first["number"]))
+            self.prepare_ok(1, sequence, self.put(1, b"a", 1))
+            self.assertEqual(self.prepare(0, sequence, put, lane=1)["reason"], BUSY)
+            with wire.Connection(self.grid.port(0)) as other:
+                other.send("execute_steps", items={"steps": [self.step(0, JOBS, "job_put_unique", key=b"%d" % sequence, value={"integer": 1})]})
+                self.assertEqual(other.call("read", address=WORDS, length=8)["status"], "OK")
+                self.decide(sequence, commit)
+                self.assertEqual(other.receive()["transaction"]["steps"][0]["found"], commit)
+            job = self.call_ok(0, "job_get", part=self.parts[0, JOBS], key=b"%d" % sequence)["job"]
+            self.assertEqual(job["value"], {"data": bytes(5000)} if commit else {"integer": 1})
+
     def test_waiting_workers_get_jobs_of_decided_transactions(self) -> None:
         self.open()
         with wire.Connection(self.grid.port(0)) as worker:
