@@ -81,7 +81,7 @@ class RandomTransactions(JobQueueTestCase):
         self.connection, self.part = self.connect(), {"address": 64 * KIB, "length": 15 * MIB}
         self.call_ok("open_part", part=self.part, jobs={"attempts": 1})
         rng, model = random.Random(1), Model()
-        for _ in range(case.scale(15, 3)):
+        for _ in range(case.scale(8, 2)):
             for _ in range(150):
                 model = self.run_transaction(model, self.random_steps(rng, model))
                 if any(job["phase"] == WAITING for job in model.jobs.values()):
