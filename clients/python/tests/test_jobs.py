@@ -258,7 +258,7 @@ class Queues(unittest.TestCase):
         self.assertGreaterEqual(len(blocks), 2)
         for block in blocks:
             code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})")
-            exec(re.sub(r"^(for job in mails:\n(?:    .*\n)+)", r"\1    break\n", code, flags=re.M), namespace)  # pylint: disable=exec-used
+            exec(re.sub(r"^(for job in .*:\n(?:    .*\n)+)", r"\1    break\n", code, flags=re.M), namespace)  # pylint: disable=exec-used
         self.assertEqual(namespace["mails"].counts()[0], 0)
         namespace["grid"].close()
 
