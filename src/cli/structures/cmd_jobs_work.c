@@ -306,8 +306,8 @@ const struct command command_jobs_work = {
                    "finally fails, it keeps the exit status and the end of standard error.\n"
                    "After SIGTERM or SIGINT, no more jobs are taken. A job that outlasts --grace or\n"
                    "a second signal is stopped and given back; that attempt does not count.",
-    .examples = "  mcomp jobs work mails --wait 0 -- cat\n"
-                "  mcomp jobs work urgent,mails --backoff 2 -- sh -c 'echo \"mail to $(cat)\"'",
+    .examples = "  mcomp jobs work urgent,mails --backoff 2 -- sh -c 'echo \"mail to $(cat)\"'\n"
+                "  mcomp jobs work mails --wait 0 -- cat",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .defaults = &defaults,
