@@ -8,6 +8,12 @@ _Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_P
 _Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
 
+bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES])
+{
+    struct block_header loaded;
+    return block_header_load(header, &loaded) && loaded.pieces > 0;
+}
+
 enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *visit, void *arg)
 {
     struct block_header header;

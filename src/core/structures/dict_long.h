@@ -27,6 +27,9 @@ static inline uint32_t dict_piece_bytes(uint32_t bytes, uint32_t number)
 /** Like dict_get(), for a piece. `hash` comes from dict_piece_hash(). */
 MUST_CHECK enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value);
 
+/** Returns true if the block with this header has pieces. */
+bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES]);
+
 /** Callback for dict_for_each_piece(), called for each piece in a block. */
 typedef void dict_piece_visitor(void *arg, const struct dict_piece *piece);
 MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *visit, void *arg);

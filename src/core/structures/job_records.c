@@ -126,12 +126,6 @@ bool job_key_is_in_use(const struct job_key_record *record, bool job_is_active, 
 
 /* ---- garbage ---- */
 
-bool job_records_may_exist(const uint8_t bytes[DICT_BLOCK_HEADER_BYTES])
-{
-    struct block_header header;
-    return block_header_load(bytes, &header) && header.pieces > 0;
-}
-
 struct record_list {
     const struct dict *dict;
     const uint8_t *block;

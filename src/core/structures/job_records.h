@@ -60,9 +60,6 @@ static inline uint64_t job_period_end_ms(uint64_t time_ms, uint64_t period_ms)
     return time_ms - time_ms % period_ms + period_ms;
 }
 
-/** Returns true if the block with this header may have records. */
-bool job_records_may_exist(const uint8_t header[DICT_BLOCK_HEADER_BYTES]);
-
 /** Lists the jobs whose records in this block can be discarded if the job is gone. A number may appear more than once. Returns false if the block is
  *  damaged. */
 MUST_CHECK bool job_records_list(const struct dict *dict, const uint8_t *block, uint64_t now_ms, uint64_t numbers[DICT_BLOCK_PIECES_MAX], uint32_t *count);

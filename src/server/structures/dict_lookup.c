@@ -9,7 +9,6 @@
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
-#include "server/structures/job_lookup.h"
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_table.h"
@@ -161,23 +160,16 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
 _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <= DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
-typedef enum segment_outcome garbage_finder(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage);
-
-static enum segment_outcome search_both_blocks(struct compaction_state *state, garbage_finder *find)
-{
-    const struct dict_lookup *lookup = state->lookup;
-    enum segment_outcome outcome = find(lookup, lookup->block, state->compaction.from, &state->garbage);
-    if (outcome == SEGMENT_DONE && state->to < lookup->dict.used)
-        outcome = find(lookup, state->to, state->compaction.from, &state->garbage);
-    return outcome;
-}
-
 /** Collects the unreferenced long values and the removed jobs that have pieces in the full block or in the destination block. */
 static enum segment_outcome find_garbage(struct compaction_state *state)
 {
-    const struct dict *dict = &state->lookup->dict;
-    enum segment_outcome outcome = dict->has_pieces ? search_both_blocks(state, long_garbage_find) : SEGMENT_DONE;
-    return outcome == SEGMENT_DONE && dict->attempts ? search_both_blocks(state, job_lookup_garbage) : outcome;
+    const struct dict_lookup *lookup = state->lookup;
+    if (!lookup->dict.has_pieces && !lookup->dict.attempts)
+        return SEGMENT_DONE;
+    enum segment_outcome outcome = long_garbage_find(lookup, lookup->block, state->compaction.from, &state->garbage);
+    if (outcome == SEGMENT_DONE && state->to < lookup->dict.used)
+        outcome = long_garbage_find(lookup, state->to, state->compaction.from, &state->garbage);
+    return outcome;
 }
 
 static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, enum space_need need)

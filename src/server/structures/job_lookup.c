@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/job_lookup.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_block.h"
-
-#define US_PER_MS 1000u
 
 /** A read of the block of one job or key. */
 struct job_read {
@@ -145,50 +142,4 @@ enum segment_outcome job_lookup_by_key(const struct executor *executor, const st
         if (is_absent || copy->job.number != 0)
             return SEGMENT_DONE;
     }
-}
-
-/* ---- garbage ---- */
-
-static enum dict_status find_job(struct long_block_op *block, const uint8_t *bytes)
-{
-    const struct job_read *read = (struct job_read *)block;
-    struct dict_entry entry;
-    return dict_get(bytes, 0, block->lookup.hash, read->key, sizeof read->key, 0, &entry);
-}
-
-/** Checks whether a job that has a record is gone. It then stays gone: records are stored together with their job, and numbers are never reused. */
-static enum segment_outcome check_gone(const struct dict_lookup *lookup, uint64_t number, bool *is_gone)
-{
-    struct job_read read;
-    jobs_encode_key(number, read.key);
-    const struct dict_piece target = {.owner = dict_hash(&lookup->dict, read.key, sizeof read.key)};
-    long_block_init(&read.block, lookup->executor, lookup->structure, &target, lookup->err);
-    read.block.lookup.is_owner = true;
-    read.block.operate = find_job;
-    enum segment_outcome outcome = long_block_read(&read.block, &lookup->dict);
-    *is_gone = outcome == SEGMENT_DONE && read.block.status == DICT_REFUSED;
-    return outcome;
-}
-
-enum segment_outcome job_lookup_garbage(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
-{
-    const struct executor *executor = lookup->executor;
-    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block), numbers[DICT_BLOCK_PIECES_MAX];
-    uint32_t count = 0;
-    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
-    if (outcome != SEGMENT_DONE || !job_records_may_exist(copy))
-        return outcome;
-    outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
-    if (outcome == SEGMENT_DONE && !job_records_list(&lookup->dict, copy, lookup->now_us / US_PER_MS, numbers, &count)) {
-        dict_lookup_set_damaged(executor, offset, lookup->err);
-        return SEGMENT_UNDONE;
-    }
-    for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE && garbage->count < sizeof garbage->id / sizeof *garbage->id; i++) {
-        bool is_gone;
-        outcome = check_gone(lookup, numbers[i], &is_gone);
-        if (is_gone)
-            garbage->id[garbage->count++] = numbers[i];
-    }
-    long_garbage_sort(garbage);
-    return outcome;
 }

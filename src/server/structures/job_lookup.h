@@ -3,7 +3,7 @@
 #ifndef SERVER_STRUCTURES_JOB_LOOKUP_H
 #define SERVER_STRUCTURES_JOB_LOOKUP_H
 
-#include "server/structures/long_value/long_value_garbage.h"
+#include "server/structures/step.h"
 
 /** A copy of a job and its details. The job's phase is as stored; see jobs_update_phase(). */
 struct job_copy {
@@ -27,9 +27,5 @@ MUST_CHECK enum segment_outcome job_lookup_key(const struct executor *executor, 
 /** Replaces a job's reference to a long value with the value, which it loads into the arena. Sets job->number to 0 if the job is gone by now. */
 MUST_CHECK enum segment_outcome job_lookup_long_value(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict,
                                                       struct job *job, struct err *err);
-
-/** Adds the jobs that are gone, but have records in this block, to the list. `copy` is scratch space. */
-MUST_CHECK enum segment_outcome job_lookup_garbage(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
-                                                   struct long_garbage *garbage);
 
 #endif

@@ -74,20 +74,43 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-void long_garbage_sort(struct long_garbage *garbage)
+static enum dict_status find_job(struct long_block_op *block, const uint8_t *bytes)
 {
-    qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
+    uint8_t key[JOBS_KEY_BYTES];
+    struct dict_entry entry;
+    jobs_encode_key(block->lookup.piece->id, key);
+    return dict_get(bytes, 0, block->lookup.hash, key, sizeof key, 0, &entry);
+}
+
+/** Checks whether a job that has a record is gone. It then stays gone: records are stored together with their job, and numbers are never reused. */
+static enum segment_outcome check_job_gone(const struct dict_lookup *lookup, uint64_t number, bool *is_gone)
+{
+    struct long_block_op block;
+    uint8_t key[JOBS_KEY_BYTES];
+    jobs_encode_key(number, key);
+    const struct dict_piece job = {.id = number, .owner = dict_hash(&lookup->dict, key, sizeof key)};
+    init_owner_lookup(&block, lookup, &job);
+    block.operate = find_job;
+    enum segment_outcome outcome = long_block_read(&block, &lookup->dict);
+    *is_gone = outcome == SEGMENT_DONE && block.status == DICT_REFUSED;
+    return outcome;
 }
 
 enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
 {
     const struct executor *executor = lookup->executor;
-    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block);
-    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
+    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block), jobs[DICT_BLOCK_PIECES_MAX];
+    uint32_t job_count = 0;
+    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || !dict_block_has_pieces(copy))
+        return outcome;
+    outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     struct piece_set values = {.count = 0};
-    if (dict_for_each_piece(copy, add_value, &values) != DICT_DONE) {
+    if (dict_for_each_piece(copy, add_value, &values) != DICT_DONE ||
+        (lookup->dict.attempts && !job_records_list(&lookup->dict, copy, lookup->now_us / 1000, jobs, &job_count)) ||
+        values.count + job_count > DICT_BLOCK_PIECES_MAX) {
         dict_lookup_set_damaged(executor, offset, lookup->err);
         return SEGMENT_UNDONE;
     }
@@ -97,7 +120,13 @@ enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_
         if (is_garbage)
             garbage->id[garbage->count++] = values.piece[i].id;
     }
-    long_garbage_sort(garbage);
+    for (uint32_t i = 0; i < job_count && outcome == SEGMENT_DONE; i++) {
+        bool is_gone;
+        outcome = check_job_gone(lookup, jobs[i], &is_gone);
+        if (is_gone)
+            garbage->id[garbage->count++] = jobs[i];
+    }
+    qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
     return outcome;
 }
 

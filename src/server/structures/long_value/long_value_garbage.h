@@ -1,22 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Garbage collection of long values. dict_lookup.c runs it before it frees space in a block with pieces. */
+/** Garbage collection of long values, and of a queue's records (job_records.h). dict_lookup.c runs it before it frees space in a block. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_GARBAGE_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_GARBAGE_H
 
 #include "server/structures/dict_lookup.h"
 
-/** Sorted ids of long values that no entry refers to. A queue adds the numbers of its removed jobs (job_lookup.h). */
+/** Sorted ids of long values that no entry refers to, and numbers of jobs that are gone. */
 struct long_garbage {
     uint64_t id[2 * DICT_BLOCK_PIECES_MAX];
     uint32_t count;
 };
 
-/** Adds the unreferenced values that have pieces in this block to the list. `copy` is scratch space. */
+/** Adds the unreferenced values and the removed jobs that have pieces in this block to the list. `copy` is scratch space. */
 MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
                                                   struct long_garbage *garbage);
-
-/** Sorts the list after ids were appended. */
-void long_garbage_sort(struct long_garbage *garbage);
 
 /** Evicts the entries of a cache that refer to these pieces. */
 MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count);
