@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Hand-written codec for dictionary batches. It creates no object for a key, because that would cost more than the rest of the call.
+// Hand-written codec for dictionary batches. The generated code would cost several times as much as the rest of the call.
 import {create, fromBinary} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
 import {type DictGetManyResult, DictGetManyResultSchema, type DictItem, DictItemSchema, type Part, type Value} from "../gen/mcomp_pb.js";
@@ -12,8 +12,8 @@ export type BatchKind = keyof typeof BATCH_FIELDS;
 const BYTES = 2; // protobuf wire type
 const ITEM_TAG = 2 << 3 | BYTES, KEY_TAG = 1 << 3 | BYTES, VALUE_TAG = 2 << 3 | BYTES; // the repeated field of each batch request, and the fields of DictItem
 const VALUE_TAGS = {data: 1 << 3 | BYTES, text: 2 << 3 | BYTES, integer: 3 << 3, real: 4 << 3 | 1, json: 5 << 3 | BYTES} as const;
-const OVERHEAD_MAX = 32; // bytes of an item's tags and lengths, and of a number
-const SHORT_TEXT = 32;   // up to this length, a loop copies text faster than Buffer.write()
+const PENDING_MAX = 1 << 20; // characters, far below the longest string that V8 allows
+const GROWTH_MAX = 1 << 26;  // bytes by which the buffer grows at once
 
 /** Bytes, or a string that has only ASCII characters. */
 export type Content = Uint8Array | string;
@@ -21,14 +21,27 @@ export type Content = Uint8Array | string;
 /** A value to be stored: as in the message Value, but text may be an ASCII string. */
 export type ItemValue = Value["value"] | {readonly case: "text"; readonly value: string};
 
-function varintBytes(value: number): number {
-    return value < 128 ? 1 : Math.ceil((32 - Math.clz32(value)) / 7);
+/** Returns a field's tag and length, with one character for each byte. */
+function encodeHeader(tag: number, length: number): string {
+    let header = String.fromCharCode(tag);
+    for (; length >= 128; length >>>= 7)
+        header += String.fromCharCode(length & 127 | 128);
+    return header + String.fromCharCode(length);
+}
+
+const shortHeaders = new Array<string | undefined>(VALUE_TAGS.json + 1 << 8); // by tag and length
+
+/** Like encodeHeader(), but caches the headers of short fields. */
+function headerOf(tag: number, length: number): string {
+    return length < 256 ? shortHeaders[tag << 8 | length] ??= encodeHeader(tag, length) : encodeHeader(tag, length);
 }
 
 /** The encoded items of a batch, which are either all keys or all DictItems. Callers may change their data after adding it. */
 export class BatchItems {
-    private data = Buffer.allocUnsafe(2048);
-    private at = 0;
+    private buffer = Buffer.alloc(0);
+    /** The last bytes, which are not in the buffer yet, as a Latin-1 string. Joining strings is much faster than copying each one. */
+    private pending = "";
+    private length = 0; // including the pending bytes
     private readonly starts = [0]; // offset of each item, and of the end
     private readonly keyStarts: number[] = [];
     private readonly keyEnds: number[] = [];
@@ -37,61 +50,62 @@ export class BatchItems {
         return this.keyStarts.length;
     }
 
-    private reserve(bytes: number): void {
-        if (this.at + bytes <= this.data.length)
-            return;
-        const larger = Buffer.allocUnsafe(Math.max(this.at + bytes, this.data.length + Math.min(7 * this.data.length, 1 << 26)));
-        this.data.copy(larger, 0, 0, this.at);
-        this.data = larger;
+    /** A buffer that starts with all items. */
+    private get data(): Buffer {
+        if (this.pending.length > 0)
+            this.flush(0);
+        return this.buffer;
     }
 
-    private writeHeader(tag: number, length: number): void {
-        const {data} = this;
-        data[this.at++] = tag;
-        for (; length >= 128; length >>>= 7)
-            data[this.at++] = length & 127 | 128;
-        data[this.at++] = length;
-    }
-
-    private writeContent(content: Content): void {
-        const {data, at} = this, {length} = content;
-        if (typeof content !== "string") {
-            data.set(content, at);
-        } else if (length > SHORT_TEXT) {
-            data.write(content, at, length, "latin1");
-        } else {
-            for (let i = 0; i < length; i++)
-                data[at + i] = content.charCodeAt(i);
+    /** Moves the pending bytes to the buffer, and makes space for `extraBytes` after them. */
+    private flush(extraBytes: number): void {
+        const {buffer, pending, length} = this, at = length - pending.length;
+        if (length + extraBytes > buffer.length) {
+            this.buffer = Buffer.allocUnsafe(length + extraBytes + Math.min(3 * buffer.length, GROWTH_MAX));
+            buffer.copy(this.buffer, 0, 0, at);
         }
-        this.at += length;
+        this.buffer.write(pending, at, "latin1");
+        this.pending = "";
     }
 
-    private writeKey(tag: number, key: Content): void {
-        this.writeHeader(tag, key.length);
-        this.keyStarts.push(this.at);
-        this.writeContent(key);
-        this.keyEnds.push(this.at);
+    /** Appends bytes, or a string with one character for each byte. */
+    private append(content: Content): void {
+        if (typeof content === "string") {
+            this.pending += content;
+        } else {
+            this.flush(content.length);
+            this.buffer.set(content, this.length);
+        }
+        this.length += content.length;
+    }
+
+    private appendKey(key: Content): void {
+        this.keyStarts.push(this.length);
+        this.append(key);
+        this.keyEnds.push(this.length);
+    }
+
+    private endItem(): void {
+        this.starts.push(this.length);
+        if (this.pending.length > PENDING_MAX)
+            this.flush(0);
     }
 
     addKey(key: Content): void {
-        this.reserve(key.length + OVERHEAD_MAX);
-        this.writeKey(ITEM_TAG, key);
-        this.starts.push(this.at);
+        this.append(headerOf(ITEM_TAG, key.length));
+        this.appendKey(key);
+        this.endItem();
     }
 
     addItem(key: Content, value: ItemValue): void {
         const isNumber = value.case === "integer" || value.case === "real", content = isNumber ? encodeNumber(value.value) : value.value as Content;
-        const valueBytes = 1 + (isNumber ? 0 : varintBytes(content.length)) + content.length, tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS];
-        this.reserve(key.length + content.length + OVERHEAD_MAX);
-        this.writeHeader(ITEM_TAG, 1 + varintBytes(key.length) + key.length + 1 + varintBytes(valueBytes) + valueBytes);
-        this.writeKey(KEY_TAG, key);
-        this.writeHeader(VALUE_TAG, valueBytes);
-        if (isNumber)
-            this.data[this.at++] = tag;
-        else
-            this.writeHeader(tag, content.length);
-        this.writeContent(content);
-        this.starts.push(this.at);
+        const tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS], typeHeader = isNumber ? String.fromCharCode(tag) : headerOf(tag, content.length);
+        const keyHeader = headerOf(KEY_TAG, key.length), valueHeader = headerOf(VALUE_TAG, typeHeader.length + content.length) + typeHeader;
+        this.append(headerOf(ITEM_TAG, keyHeader.length + key.length + valueHeader.length + content.length) + keyHeader);
+        this.appendKey(key);
+        this.append(valueHeader);
+        this.append(content);
+        this.endItem();
     }
 
     /** Returns the encoded length of an item. */
