@@ -33,8 +33,9 @@ export interface TakeOptions extends CallOptions {
 /** The state of a job. {@link JobCounts} describes each. */
 export type JobState = "waiting" | "delayed" | "taken" | "failed";
 
+/** A job whose lease has expired is waiting, as in the queue's counts. */
 function stateOf({phase, dueMs}: JobMessage): JobState {
-    return phase === JobPhase.FAILED ? "failed" : phase === JobPhase.TAKEN ? "taken" : dueMs > 0n ? "delayed" : "waiting";
+    return phase === JobPhase.FAILED ? "failed" : dueMs === 0n ? "waiting" : phase === JobPhase.TAKEN ? "taken" : "delayed";
 }
 
 /** A job that this program has taken. Its lease is renewed, even while the event loop is blocked, until the job is done or released, the grid is closed, or the
