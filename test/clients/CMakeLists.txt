@@ -52,7 +52,7 @@ mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package)
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)
 mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run)
-mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package)
+mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package plugins)
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
 
 set(go_test go test -count=1 -timeout=1700s)

@@ -2,15 +2,13 @@
 // The package as its users install, load, check and bundle it, in a folder of theirs.
 import assert from "node:assert/strict";
 import {execFileSync} from "node:child_process";
-import {cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync} from "node:fs";
-import {tmpdir} from "node:os";
-import {join, resolve} from "node:path";
+import {cpSync, mkdirSync, readFileSync, rmSync} from "node:fs";
+import {join} from "node:path";
 import {after, before, describe, test} from "node:test";
 import {LATE, SOURCE, TestGrid} from "./lib.js";
+import {examples, HERE, NPM, PACKED, Project} from "./project.js";
 
-const HERE = resolve(__dirname, "..", ".."), TOOLS = ["esbuild@0.25.5", "rollup@4.44.0", "@rollup/plugin-node-resolve@16.0.1"];
-const PACKED = `./mcomp-${(JSON.parse(readFileSync(join(HERE, "package.json"), "utf8")) as {version: string}).version}.tgz`;
-const NPM = ["--no-audit", "--no-fund", "--loglevel=error", "--prefer-offline"];
+const TOOLS = ["esbuild@0.25.5", "rollup@4.44.0", "@rollup/plugin-node-resolve@16.0.1"];
 const PROGRAM = `async function main() {
     const grid = await Grid.open();
     await grid.write(4096n, Buffer.from("hello"));
@@ -25,23 +23,7 @@ main();
 const NAMES = "{Grid, McompError, SnapshotFile}";
 const IMPORT = `import ${NAMES} from "mcomp";\n${PROGRAM}`, REQUIRE = `const ${NAMES} = require("mcomp");\n${PROGRAM}`;
 
-/** A folder of a user, outside the source tree. */
-class Project {
-    readonly folder = mkdtempSync(join(tmpdir(), "mcomp-user-"));
-
-    run(command: string, ...args: string[]): string {
-        return execFileSync(command, args, {cwd: this.folder, encoding: "utf8"});
-    }
-
-    write(files: Record<string, string>): void {
-        for (const [name, text] of Object.entries(files))
-            writeFileSync(join(this.folder, name), text);
-    }
-
-    remove(): void {
-        rmSync(this.folder, {recursive: true, force: true});
-    }
-
+class CheckedProject extends Project {
     /** What a file does with a grid of real servers. */
     async check(...names: string[]): Promise<void> {
         await TestGrid.with({nodes: 2}, async ({config}) => {
@@ -53,16 +35,11 @@ class Project {
     }
 }
 
-/** The programs in the README. */
-function examples(): string[] {
-    return [...readFileSync(join(HERE, "README.md"), "utf8").matchAll(/```js\n(.*?)```/gs)].map(([, program]) => program!);
-}
-
 describe("the package for npm", () => {
-    const user = new Project();
+    const user = new CheckedProject();
 
     before(() => {
-        execFileSync("npm", ["pack", "--ignore-scripts", "--pack-destination", user.folder], {cwd: HERE, stdio: "ignore"});
+        user.pack();
         user.write({"package.json": "{}", "module.mjs": IMPORT, "common.cjs": REQUIRE});
         user.run("npm", "install", ...NPM, PACKED, ...TOOLS);
     });
@@ -73,8 +50,8 @@ describe("the package for npm", () => {
     test("runs the examples of the README as they stand", () => TestGrid.with({nodes: 3, snapd: true, segment_size: "4MiB"}, async ({config}) => {
         mkdirSync(join(user.folder, "snapshots"));
         cpSync(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap"), join(user.folder, "snapshots", "demo-00000100-20260203T101112Z.mcsnap"));
-        const all = examples();
-        assert.equal(all.length, 10);
+        const all = examples(join(HERE, "README.md"));
+        assert.equal(all.length, 12);
         for (const program of all) {
             user.write({"example.mjs": program});
             let said: string | undefined;
@@ -124,7 +101,7 @@ describe("the package for npm", () => {
 });
 
 test("the package is installed from a git repository, too", async () => {
-    const user = new Project(), repository = join(user.folder, "repository"), git = (...args: string[]) => user.run("git", "-C", repository, ...args);
+    const user = new CheckedProject(), repository = join(user.folder, "repository"), git = (...args: string[]) => user.run("git", "-C", repository, ...args);
     try {
         mkdirSync(join(repository, "clients"), {recursive: true});
         for (const name of ["proto", "LICENSE", "package.json"])
@@ -144,7 +121,9 @@ test("the package is installed from a git repository, too", async () => {
 test("both manifests say the same", () => {
     const read = (path: string) => JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
     const whole = read(join(SOURCE, "package.json")), own = read(join(HERE, "package.json"));
-    for (const key of ["name", "version", "description", "keywords", "license", "homepage", "engines", "dependencies"])
+    for (const key of ["name", "version", "description", "keywords", "license", "homepage", "engines", "dependencies", "peerDependencies",
+        "peerDependenciesMeta"])
         assert.deepEqual(whole[key], own[key], key);
-    assert.deepEqual(JSON.parse(JSON.stringify(whole["exports"]).replaceAll("./clients/node/", "./")), own["exports"]);
+    for (const key of ["exports", "typesVersions"])
+        assert.deepEqual(JSON.parse(JSON.stringify(whole[key]).replaceAll("./clients/node/", "./")), own[key], key);
 });
