@@ -33,6 +33,7 @@ type request struct {
 	data     []byte                 // the end of it, in the caller's memory
 	into     []byte                 // of a Read: the caller's memory for the answer's data
 	accept   func(*pbResponse) bool // of others: whether an answer OK is one to this request
+	entries  *[]byte                // of a DictGetMany: the caller's buffer for the encoded result
 	deadline time.Time
 	once     bool // it does harm when it is sent again
 	step     bool // it does something to a dictionary: NotFound says that this is elsewhere, and that nothing was done
@@ -40,7 +41,7 @@ type request struct {
 	id       uint64
 	done     chan struct{} // has room for one: the connection is through with the request
 	outcome  Outcome
-	response *pbResponse // when Done, unless `into` has it
+	response *pbResponse // when Done, unless `into` or `entries` has it
 	fail     *Error      // when not
 	refused  bool        // the node has answered with another status than OK
 	again    bool        // a new attempt may go better, if it does no harm to do it twice; after a pause if it was refused
@@ -481,6 +482,9 @@ func (c *conn) answer(body []byte) *Error {
 	}
 	response := fastDecodeResponse(body)
 	if response == nil {
+		if c.deliverEntries(body) {
+			return nil
+		}
 		response = new(pbResponse)
 		if err := proto.Unmarshal(body, response); err != nil {
 			return c.node.nonsense("a message of %d bytes is malformed", len(body))
@@ -493,6 +497,23 @@ func (c *conn) answer(body []byte) *Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.settle(response)
+}
+
+// deliverEntries hands the result of a DictGetMany to its caller without decoding it. It returns false for any other response.
+func (c *conn) deliverEntries(body []byte) bool {
+	id, result := encodedEntries(body)
+	if result == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.underWay[id]
+	if r == nil || r.entries == nil {
+		return false
+	}
+	*r.entries = append((*r.entries)[:0], result...)
+	c.finish(r, Done)
+	return true
 }
 
 // reader finds the Read that so many bytes of data are for; nil: nobody waits for them.

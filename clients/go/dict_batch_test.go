@@ -190,3 +190,21 @@ func TestOperationsThatTheServerLacks(t *testing.T) {
 		}
 	}
 }
+
+func BenchmarkBatch(b *testing.B) {
+	_, g := serve(b, 1, "8MiB")
+	ctx, d := context.Background(), g.Dict("d")
+	keys, entries := numberedEntries(100, 100)
+	b.Run("PutMany", func(b *testing.B) {
+		for i := 0; i < b.N; i++ {
+			check(b, d.PutMany(ctx, entries))
+		}
+	})
+	b.Run("GetMany", func(b *testing.B) {
+		var got map[string]any
+		check(b, d.PutMany(ctx, entries))
+		for i := 0; i < b.N; i++ {
+			check(b, d.GetMany(ctx, keys, &got))
+		}
+	})
+}

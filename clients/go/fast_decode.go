@@ -92,8 +92,6 @@ func fastDecodeResponse(body []byte) *pbResponse {
 		return fastDecodeStep(id, fieldReader{rest: data})
 	case field == 64:
 		return fastDecodeEntry(id, fieldReader{rest: data})
-	case field == getManyKind.field:
-		return fastDecodeEntries(id, data)
 	}
 	return nil
 }
@@ -151,60 +149,70 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	return &a.response
 }
 
-// A batchEntry holds the messages of one entry of a DictGetMany response, so that all entries need only one allocation.
-type batchEntry struct {
-	entry pbDictEntry
+// encodedEntries returns the id and the DictGetManyResult of a successful response, or nil for any other response.
+func encodedEntries(body []byte) (id uint64, result []byte) {
+	f := fieldReader{rest: body}
+	id, status := f.varint(1), f.varint(2)
+	if message, is := f.lastMessage(getManyKind.field); is && status == uint64(pbStatus_STATUS_OK) {
+		return id, message.rest
+	}
+	return 0, nil
+}
+
+// splitEntries stores each encoded DictEntry of a DictGetManyResult in an item, and returns their number, or 0 if the message is malformed.
+func splitEntries(result []byte, items []*batchItem) (count int) {
+	for len(result) > 0 {
+		field, kind, n := protowire.ConsumeTag(result)
+		if n < 0 {
+			return 0
+		}
+		size := protowire.ConsumeFieldValue(field, kind, result[n:])
+		isEntry := field == 1 && kind == protowire.BytesType
+		if size < 0 || (isEntry && count == len(items)) {
+			return 0
+		}
+		if isEntry {
+			items[count].entry, _ = protowire.ConsumeBytes(result[n:])
+			count++
+		}
+		result = result[n+size:]
+	}
+	return count
+}
+
+// An entryDecoder decodes one DictEntry after another into the same messages.
+type entryDecoder struct {
 	value pbValue
 	data  pbValue_Data
 	text  pbValue_Text
 }
 
-// fastDecodeEntries decodes a DictGetManyResult. Its values share one copy of the message.
-func fastDecodeEntries(id uint64, message []byte) *pbResponse {
-	count := 0
-	for f := (fieldReader{rest: message}); len(f.rest) > 0; count, f.last = count+1, 0 {
-		if field, _, data := f.next(); field != 1 || data == nil {
-			return nil
-		}
+// decode returns the value of an entry, or nil if the key is missing. The value is valid until the next call. Text points into `entry`; other bytes are copies.
+func (d *entryDecoder) decode(entry []byte) (*pbValue, error) {
+	if len(entry) == 0 {
+		return nil, nil
 	}
-	all, entries := make([]batchEntry, count), make([]*pbDictEntry, count)
-	f := fieldReader{rest: append([]byte(nil), message...)}
-	for i := range all {
-		_, _, data := f.next()
-		if f.last = 0; !all[i].decode(data) {
-			return nil
-		}
-		entries[i] = &all[i].entry
-	}
-	return &pbResponse{Id: id, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGetMany{DictGetMany: &pbDictGetManyResult{Entries: entries}}}
-}
-
-// decode decodes a DictEntry, or returns false if the generated decoder must handle it.
-func (e *batchEntry) decode(message []byte) bool {
-	if len(message) == 0 { // a missing key
-		return true
-	}
-	f := fieldReader{rest: message}
+	f := fieldReader{rest: entry}
 	field, _, value := f.next()
-	e.entry.Value, e.entry.Version = &e.value, f.varint(3)
-	if len(f.rest) > 0 {
-		e.entry.LeftMs = f.varint(4)
+	version := f.varint(3)
+	if f.varint(4); field == 2 && version != 0 && len(f.rest) == 0 {
+		f = fieldReader{rest: value}
+		switch field, _, data := f.next(); {
+		case data == nil || len(f.rest) > 0:
+		case field == valueDataField:
+			d.value.Value, d.data.Data = &d.data, append([]byte{}, data...)
+			return &d.value, nil
+		case field == valueTextField:
+			d.value.Value, d.text.Text = &d.text, data
+			return &d.value, nil
+		}
 	}
-	if field != 2 || value == nil || len(f.rest) > 0 {
-		return false
+	decoded := new(pbDictEntry)
+	if err := proto.Unmarshal(entry, decoded); err != nil || decoded.Version == 0 {
+		return nil, err
 	}
-	f = fieldReader{rest: value}
-	switch field, _, data := f.next(); {
-	case data == nil || len(f.rest) > 0: // a number
-		return proto.Unmarshal(value, &e.value) == nil
-	case field == valueDataField:
-		e.value.Value, e.data.Data = &e.data, data
-	case field == valueTextField:
-		e.value.Value, e.text.Text = &e.text, data
-	case field == valueJSONField:
-		e.value.Value = &pbValue_Json{Json: data}
-	default:
-		return false
+	if decoded.Value == nil { // a limiter's entry
+		return new(pbValue), nil
 	}
-	return true
+	return decoded.Value, nil
 }

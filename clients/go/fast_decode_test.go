@@ -20,9 +20,6 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	found := func(entry *pbDictEntry) *pbResponse {
 		return &pbResponse{Id: 1 << 40, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGet{DictGet: &pbDictGetResult{Entry: entry}}}
 	}
-	many := func(entries ...*pbDictEntry) *pbResponse {
-		return &pbResponse{Id: 9, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGetMany{DictGetMany: &pbDictGetManyResult{Entries: entries}}}
-	}
 	data, integer := &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, &pbValue{Value: &pbValue_Integer{Integer: -3}}
 	committed := pbTransactionResult_OUTCOME_COMMITTED
 	usual := []*pbResponse{
@@ -32,8 +29,6 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 		found(&pbDictEntry{Value: data, Version: 5}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Text{}}, Version: 5, LeftMs: 1000}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Json{Json: make([]byte, 5000)}}, Version: 5}),
-		many(&pbDictEntry{Value: data, Version: 5}, &pbDictEntry{}, &pbDictEntry{Value: integer, Version: 1 << 50, LeftMs: 7},
-			&pbDictEntry{Value: &pbValue{Value: &pbValue_Text{}}, Version: 1}, &pbDictEntry{Value: &pbValue{Value: &pbValue_Json{Json: []byte("[]")}}}),
 	}
 	others := []*pbResponse{
 		{}, {Id: 3, Status: pbStatus_STATUS_ABORTED, Message: "x"},
@@ -43,7 +38,6 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Entry: &pbDictEntry{Value: data}}}}),
 		done(&pbTransactionResult{Outcome: committed, Answer: []byte{1}, Steps: []*pbStepResult{{}}}),
 		found(nil), found(&pbDictEntry{Value: integer, Version: 5}), found(&pbDictEntry{Key: []byte("k"), Value: data}), found(&pbDictEntry{Version: 5}),
-		many(&pbDictEntry{Key: []byte("k"), Value: data}),
 	}
 	random := rand.New(rand.NewSource(1))
 	for i, response := range append(usual, others...) {
@@ -55,14 +49,51 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 			t.Errorf("%v: %v", response, own)
 		}
 		for n := 0; n < 20000 && len(body) > 0; n++ {
-			damaged := append([]byte(nil), body[:len(body)-random.Intn(2)*random.Intn(len(body))]...)
-			for changes := random.Intn(4); changes > 0 && len(damaged) > 0; changes-- {
-				damaged[random.Intn(len(damaged))] = byte(random.Intn(256))
-			}
+			damaged := corrupt(random, body)
 			own, other := fastDecodeResponse(damaged), new(pbResponse)
 			if own != nil && (proto.Unmarshal(damaged, other) != nil || !proto.Equal(own, other)) {
 				t.Fatalf("%x: %v instead of %v", damaged, own, other)
 			}
 		}
+	}
+}
+
+func corrupt(random *rand.Rand, body []byte) []byte {
+	damaged := append([]byte(nil), body[:len(body)-random.Intn(2)*random.Intn(len(body))]...)
+	for changes := random.Intn(4); changes > 0 && len(damaged) > 0; changes-- {
+		damaged[random.Intn(len(damaged))] = byte(random.Intn(256))
+	}
+	return damaged
+}
+
+func TestFastDecoderOfBatchesMatchesGeneratedCode(t *testing.T) {
+	body, err := proto.Marshal(&pbResponse{Id: 9, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGetMany{DictGetMany: &pbDictGetManyResult{
+		Entries: []*pbDictEntry{
+			{Value: &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, Version: 5}, {}, {Value: &pbValue{Value: &pbValue_Text{}}, Version: 1, LeftMs: 7},
+			{Value: &pbValue{Value: &pbValue_Integer{Integer: -3}}, Version: 1 << 50}, {Version: 2},
+		}}}})
+	check(t, err)
+	items := make([]*batchItem, 50)
+	for i := range items {
+		items[i] = new(batchItem)
+	}
+	random, decoder, compared := rand.New(rand.NewSource(1)), new(entryDecoder), 0
+	for n := 0; n < 20000; n++ {
+		damaged, generated := corrupt(random, body), new(pbResponse)
+		id, result := encodedEntries(damaged)
+		count := splitEntries(result, items)
+		if proto.Unmarshal(damaged, generated) != nil || result == nil {
+			continue
+		}
+		expectEqual(t, []any{id, count}, []any{generated.Id, len(generated.GetDictGetMany().Entries)})
+		for i, entry := range generated.GetDictGetMany().Entries {
+			value, err := decoder.decode(items[i].entry)
+			if compared++; err != nil || (value != nil) != (entry.Version != 0) || (value != nil && entry.Value != nil && !proto.Equal(value, entry.Value)) {
+				t.Fatalf("%x: %v, %v instead of %v", damaged, value, err, entry)
+			}
+		}
+	}
+	if compared == 0 {
+		t.Error("the fast decoder accepts nothing")
 	}
 }
