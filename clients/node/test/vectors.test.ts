@@ -10,7 +10,7 @@ import {describe, test} from "node:test";
 import {promisify} from "node:util";
 import {formatEndpoint} from "../src/base/config.js";
 import {decodeResponse, encodeRange, FrameReader, getVarint} from "../src/wire/frame.js";
-import {type Request, RequestSchema, ResponseSchema} from "../src/gen/mcomp_pb.js";
+import {DictGetManyResultSchema, type Request, RequestSchema, type Response, ResponseSchema} from "../src/gen/mcomp_pb.js";
 import {HeaderSchema} from "../src/gen/snapshot_pb.js";
 import {loadConfig, McompError, SnapshotFile} from "../src/index.js";
 import {crc32} from "../src/base/crc32.js";
@@ -68,11 +68,19 @@ function checkByHand({id, timeoutMs, regionEpoch, op}: Request, frame: Buffer): 
     }
 }
 
+/** Like decodeResponse(), but also decodes the entries of a batch, which that leaves encoded. */
+function decodeWholeResponse(body: Uint8Array): Response {
+    const response = decodeResponse(body), {result} = response;
+    if (result.case === "dictGetMany" && "encoded" in result.value)
+        result.value = fromBinary(DictGetManyResultSchema, result.value.encoded as Uint8Array);
+    return response;
+}
+
 describe("frames.json", () => {
     for (const {name, direction, hex, message, canonical, error, limit = "Infinity"} of vectors<FrameCase>("frames.json")) {
         test(name, () => {
             const schema = (direction === "request" ? RequestSchema : ResponseSchema) as typeof RequestSchema, frame = unhex(hex);
-            const decode = (body: Uint8Array) => (direction === "request" ? fromBinary(schema, body) : decodeResponse(body) as unknown as Request);
+            const decode = (body: Uint8Array) => (direction === "request" ? fromBinary(schema, body) : decodeWholeResponse(body) as unknown as Request);
             for (const step of [1 << 20, 4000, 7]) {
                 const body = cut(frame, Number(limit), step);
                 if (error === "malformed" && typeof body !== "string")
