@@ -47,7 +47,11 @@ class Encoding(unittest.TestCase):
             found = {}
             self.assertEqual(parse_entries(data + unknown_field, indexes, indexes, found), len(entries))
             self.assertEqual(repr(found), repr({2 * index: value for index, value in enumerate(VALUES)}))
-        self.assertRaises(wire.Malformed, parse_entries, data[:-5], indexes, indexes, {})
+        for truncated in (data[:-5], b"\x0a", b"\x0a\x80", b"\x0a\x80\x80"):
+            self.assertRaises(wire.Malformed, parse_entries, truncated, indexes, indexes, {})
+        found = {}
+        parse_entries(wire.RESULTS[wire.DICT_GET_MANY](entries=[{"value": {"text": b"\xff"}, "version": 1}]).SerializeToString(), [0], ["malformed"], found)
+        self.assertEqual(found, {"malformed": b"\xff"})
 
 
 class Batches(unittest.TestCase):
@@ -119,6 +123,20 @@ class Batches(unittest.TestCase):
         self.assertRaises(mcomp.StepRefused, self.grid.transaction().delete(entries, "key", if_version=0).commit)
         self.assertEqual(self.grid.transaction().delete(entries, "none", if_version=0).commit().steps, [False])
         self.assertEqual((entries.entry("key"), list(entries.scan("k", keys_only=True))), (mcomp.Entry(1, version, None), ["key"]))
+
+
+class Splits(unittest.TestCase):
+    def test_handles_from_before_a_split(self):
+        """The entries do not fit on one node, so the dictionary splits during the batch."""
+        with real.Grid(nodes=3, segment_size="8MiB", migration="full") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+            writer, reader, clearer = (grid.dict("d") for _ in range(3))
+            self.assertEqual((reader.get("none"), clearer.get("none")), (None, None))
+            items = {str(number): b"%04d" % number * 750 for number in range(2800)}
+            writer.put_many(items)
+            self.assertGreater(len(grid.regions()), 1)
+            self.assertTrue(reader.get_many(items) == items)
+            clearer.clear()
+            self.assertEqual(len(reader), 0)
 
 
 class Faults(unittest.TestCase):

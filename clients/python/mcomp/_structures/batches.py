@@ -2,11 +2,12 @@
 """Gets, puts and removes many keys of a dictionary in one call.
 
 A batch runs in rounds. Each round has one request in flight for every part that has keys left, and a node may process only the first keys of its request. Short
-keys and values are encoded and decoded by hand, which is two to five times as fast as the protobuf library."""
+keys and values are encoded and decoded by hand, since the protobuf library spends more on each than the node does."""
 from __future__ import annotations
 
 import bisect
 import itertools
+import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
@@ -21,7 +22,7 @@ from .dict_ops import KEY_BYTES_MAX, DictOps, pack_put
 from .layout import Layout, PartLocation
 from .parts import pack_step
 from .requests import REQUEST_NAMES, explain_old_server
-from .values import decode, decode_text, pack
+from .values import decode, pack
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
@@ -31,6 +32,7 @@ KEYS_MAX = 1024  # per request
 PACKED_BYTES_MAX = 4003  # longest serialized Value in a batch: a tag, two bytes of length, and 4000 bytes
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
 DATA_TAG, TEXT_TAG = 0x0a, 0x12  # fields of a Value
+ENTRY_HEADER = struct.Struct("6B")  # tag and one-byte length of an entry, of its value, and of the value's content
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
 DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
 
@@ -153,7 +155,7 @@ class _GetBatch(_Batch):
         yield from ()
         try:
             return parse_entries(found, indexes, self.names, self.values)
-        except (IndexError, wire.Malformed):
+        except wire.Malformed:
             raise ProtocolError(f"a node sent malformed entries of {self.entries.name}") from None
 
 
@@ -191,29 +193,31 @@ class _RemoveBatch(_ChangeBatch):
 
 def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dict[Any, Any]) -> int:
     """Parses a DictGetManyResult, stores each value that exists as values[names[index]], and returns the number of entries."""
-    at, end = 0, len(data)
-    for count, index in enumerate(indexes):
-        if at >= end or data[at] != 0x0a:
-            return count
-        begin, size = at + 2, data[at + 1]
+    at, end, unpack = 0, len(data), ENTRY_HEADER.unpack_from
+    data += bytes(ENTRY_HEADER.size)  # so that a header can be read at any position up to the end
+    for index in indexes:
+        entry_tag, size, value_tag, value_size, tag, length = unpack(data, at)
+        if entry_tag != 0x0a:  # the end, or a field that a later server has added
+            return indexes.index(index)
+        begin = at + 2
         if size > 0x7f:
-            size, begin = (size & 0x7f | data[begin] << 7, begin + 1) if data[begin] < 0x80 else wire.take_varint(data, at + 1, end)
+            size, begin = (size & 0x7f | value_tag << 7, at + 3) if value_tag < 0x80 else wire.take_varint(data, at + 1, end)
+            _, _, value_tag, value_size, tag, length = unpack(data, max(0, begin - 2))
         at = begin + size
         if not 0 < at <= end:
             raise wire.Malformed("truncated entry")
-        if size > 4:
-            value_tag, value_size, tag, length = data[begin:begin + 4]
-            if value_tag == 0x12 and length + 2 == value_size < 0x80:
-                if tag == DATA_TAG:
-                    values[names[index]] = data[begin + 4:begin + 4 + length]
-                    continue
-                if tag == TEXT_TAG:
-                    values[names[index]] = decode_text(data[begin + 4:begin + 4 + length])
-                    continue
-        if size:
+        if not size:
+            continue
+        if value_tag != 0x12 or not length + 2 == value_size < 0x80 or tag not in (DATA_TAG, TEXT_TAG):
             entry = wire.parse(DictEntry, data[begin:at])
             if entry.version:
                 values[names[index]] = decode(entry.value)
+            continue
+        content = data[begin + 4:begin + 4 + length]
+        try:
+            values[names[index]] = content if tag == DATA_TAG else content.decode()
+        except UnicodeDecodeError:
+            values[names[index]] = content
     return len(indexes)
 
 
