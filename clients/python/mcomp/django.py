@@ -38,7 +38,10 @@ def _load(stored: Any) -> Any:
 
 
 class GridCache(BaseCache):  # type: ignore[misc]
-    """Keeps a Django cache in a cache or dictionary of the grid. Values other than integers are pickled."""
+    """Keeps a Django cache in a cache or dictionary of the grid. Values other than integers are pickled.
+
+    BaseCache applies TIMEOUT, KEY_PREFIX, KEY_FUNCTION and VERSION. There is no MAX_ENTRIES: the option ``size`` limits the cache in bytes.
+    """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
         super().__init__(params)
