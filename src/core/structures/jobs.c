@@ -6,6 +6,7 @@
 #include "core/structures/dict_block.h"
 
 #define US_PER_MS 1000u
+#define CHAINS_PER_WORD 4u
 
 /** Metadata at the start of a job's stored value. */
 struct job_header {
@@ -30,7 +31,8 @@ void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
     le64_put(key, number);
 }
 
-bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
+/** Inlined into the search for the next job, which parses every job of a block. */
+static ALWAYS_INLINE bool parse_entry(const struct dict_entry *entry, struct job *job)
 {
     struct job_header header;
     if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof header)
@@ -43,6 +45,11 @@ bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
     bool is_number = header.type == DICT_INTEGER || header.type == DICT_REAL;
     return header.phase >= JOB_WAITING && header.phase <= JOB_FAILED && header.type >= DICT_DATA && header.type <= DICT_JSON &&
            (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_value_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
+}
+
+bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
+{
+    return parse_entry(entry, job);
 }
 
 static inline enum dict_status get_job(const uint8_t *block, uint64_t hash, const uint8_t key[JOBS_KEY_BYTES], struct job *job)
@@ -182,6 +189,8 @@ static bool find_next_job(const struct jobs_step_input *view, struct next_job *n
     uint32_t left = header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
+        while (chain + CHAINS_PER_WORD < CHAINS && le64_get(view->block + chain_offset(chain)) == 0) /* Most chains of a short queue are empty. */
+            chain += CHAINS_PER_WORD;
         for (uint32_t at = load_link(view->block, chain_offset(chain)); at != 0; at = entry.next) {
             struct job job;
             if (left-- == 0 || !entry_header_load(view->block, &header, at, &entry))
@@ -191,7 +200,7 @@ static bool find_next_job(const struct jobs_step_input *view, struct next_job *n
                                              .value = {entry_type(&entry), entry.value_bytes, key + entry.key_bytes}};
             if (entry_is_piece(&entry))
                 continue;
-            if (!jobs_parse_entry(&stored, &job) || job.number == 0)
+            if (!parse_entry(&stored, &job) || job.number == 0)
                 return false;
             if (job.phase != JOB_FAILED)
                 update_next_job(next, &job, jobs_due_us(&job, view->started_us));

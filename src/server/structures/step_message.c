@@ -177,6 +177,13 @@ static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
+/** Like encode_answer(), with a faster, hand-written encoder for the fields of the common results: found, version, number and sum. */
+static void encode_short_answer(const struct step *step, const Mcomp__V1__StepResult *result)
+{
+    uint8_t *end = wire_put_step_record(step->answer, result);
+    memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
+}
+
 static void encode_job_result(const struct step *step, const struct dict_step_result *answer, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
@@ -192,7 +199,7 @@ static void encode_job_result(const struct step *step, const struct dict_step_re
         result.n_jobs = 1;
         result.jobs = &jobs;
     }
-    encode_answer(step, &result);
+    (result.n_jobs == 0 && result.next_period_ms == 0 ? encode_short_answer : encode_answer)(step, &result);
 }
 
 static void encode(const struct step *step, const struct dict_step_result *answer, const struct job *job UNUSED)
@@ -214,9 +221,8 @@ static void encode(const struct step *step, const struct dict_step_result *answe
         entry.left_ms = answer->value_left_ms;
         result.entry = &entry;
     }
-    if (!result.entry && !dict_step_is_allow(&step->dict)) { /* The common results have a faster, hand-written encoder. */
-        uint8_t *end = wire_put_step_record(step->answer, &result);
-        memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
+    if (!result.entry && !dict_step_is_allow(&step->dict)) {
+        encode_short_answer(step, &result);
         return;
     }
     if (dict_step_is_allow(&step->dict)) {
