@@ -19,7 +19,8 @@ import sys
 TOP = os.path.abspath(sys.argv[1] if len(sys.argv) > 1 else os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 CODE = (".c", ".h", ".py", ".proto", ".cmake", ".txt", ".json", ".yaml")
 FRAGMENT_BYTES_MIN = 4
-FOREIGN = re.compile(r"^(SIG[A-Z]+|E[A-Z]{3,}|SO_\w+|TCP_\w+|MSG_\w+|SPDX\w*|NOTIFY_SOCKET|LISTEN_\w+|CMAKE_\w+|UTF|README|HACKING|LICENSE|TSAN_\w+|ASAN_\w+)$")
+FOREIGN = re.compile(r"^(SIG[A-Z]+|E[A-Z]{3,}|SO_\w+|TCP_\w+|MSG_\w+|SPDX\w*|NOTIFY_SOCKET|LISTEN_\w+|CMAKE_\w+|UTF|README|HACKING|LICENSE|TSAN_\w+|ASAN_\w+|"
+                     r"KEY_PREFIX|KEY_FUNCTION|MAX_ENTRIES)$")  # the last three are settings of Django
 
 
 def read(path):
