@@ -45,7 +45,7 @@ static void work(struct mcomp *grid, char **names, size_t count)
     for (size_t i = 0; i < count; i++)
         check(mcomp_jobs_open(grid, names[i], NULL, &queues[i], T, &error));
     check(mcomp_worker_open(queues, count, &(struct mcomp_worker_options){.lease_ms = DAY_MS, .grace_ms = DAY_MS}, &worker, &error));
-    signal(SIGTERM, on_signal);
+    sigaction(SIGTERM, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, NULL);
     check(mcomp_worker_run(worker, handle, NULL, &error));
     signal(SIGTERM, SIG_IGN);
     mcomp_worker_close(worker);
