@@ -12,6 +12,7 @@ import textwrap
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import support
 from lib import grid as real
@@ -133,6 +134,8 @@ class Blocking(Base):
             self.real.start(0)
 
     def test_a_job_that_arrives_at_the_stop_is_back_when_the_loop_ends(self):
+        self.enterContext(mock.patch.object(leases._Renewer, "_check"))  # only the loop itself is left to return the job
+        self.enterContext(mock.patch.object(leases._Renewer, "return_jobs"))
         result = self.start(["high"], self.fail)
         wait_until(lambda: is_idle() or result.done())
         self.worker._deadline = float("inf")  # stopped, but not woken yet
