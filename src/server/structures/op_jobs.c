@@ -179,6 +179,8 @@ enum execute_result run_job_get(const struct executor *executor, const struct wi
     if (copy.job.number != 0) {
         job_message_init(&message, &copy.job, time.now_us);
         job_message_add_details(&message, &copy.job, &copy.details, time.wall_offset_us);
+        if (copy.job.phase == JOB_TAKEN) /* With the token, the caller could complete or retry the job under its worker. */
+            message.job.token = 0;
         result.job = &message.job;
     }
     return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_GET, &result);

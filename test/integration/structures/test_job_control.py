@@ -46,6 +46,7 @@ class Keys(JobControlTestCase):
         self.assertEqual((job["value"], self.put_unique(b"k")), ({"data": b"first"}, (1, False)))
         self.assertEqual((self.get(key=b"k")["number"], self.get(number=1)["key"], self.get(number=2)["key"]), (1, b"k", b""))
         self.assertEqual([self.refusal("job_cancel", key=b"k"), self.refusal("job_cancel", number=1)], [JOB_TAKEN, JOB_TAKEN])
+        self.assertEqual([self.refusal(step, **self.job_ref(self.get(number=1))) for step in ("job_done", "job_retry")], [JOB_LOST, JOB_LOST])
         self.commit("job_done", **self.job_ref(job))
         self.commit("job_cancel", number=2)
         self.assertEqual((self.get(key=b"k"), self.get(number=1), self.get(key=b"never"), self.get(number=0)), (None,) * 4)
