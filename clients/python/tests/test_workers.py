@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Workers: priorities, nodes that are down, and stopping at each point of a job's life. test/clients/shutdown.py stops them under load."""
 import asyncio
+import contextlib
+import io
 import itertools
 import logging
 import os
@@ -133,6 +135,17 @@ class Blocking(Base):
             self.assertIsNone(result.result(PATIENCE_S))
             self.real.start(0)
 
+    def test_a_function_that_does_not_do_the_work_completes_no_job(self):
+        def generator(_):
+            yield
+        self.high.put("x")
+        self.assertRaises(TypeError, self.run_worker, ["high"], generator, self.options)
+        logging.disable()
+        self.addCleanup(logging.disable, logging.NOTSET)
+        with contextlib.redirect_stderr(io.StringIO()) as stderr:
+            self.run_worker(["high"], lambda job: self.worker.stop() or generator(job), self.options)
+        self.assertEqual(([job.error[:9] for job in self.high.failed()], stderr.getvalue()), (["TypeError"], ""))
+
     def test_a_job_that_arrives_at_the_stop_is_back_when_the_loop_ends(self):
         self.enterContext(mock.patch.object(leases._Renewer, "_check"))  # only the loop itself is left to return the job
         self.enterContext(mock.patch.object(leases._Renewer, "return_jobs"))
@@ -154,6 +167,20 @@ class Asyncio(Blocking):
                 await self.worker.run(function)
                 self.assertEqual(len(asyncio.all_tasks()), 1)
         asyncio.run(main())
+
+    def test_a_job_that_awaits_a_cancelled_task_fails(self):
+        async def work(job):
+            if job.data == "last":
+                self.worker.stop()
+                return
+            task = asyncio.create_task(asyncio.Event().wait())
+            task.cancel()
+            await task
+        self.high.put("poison")
+        self.high.put("last")
+        with self.assertLogs("mcomp", logging.ERROR):
+            self.run_worker(["high"], work, self.options)
+        self.assertEqual((self.high.counts(), self.high.failed()[0].data), ((0, 0, 0, 1), "poison"))
 
 
 class AnyInstant(Base):
@@ -257,9 +284,9 @@ class Signals(Base):
 
     def test_the_running_job_is_finished_and_the_programs_handler_is_called(self):
         blocking, with_asyncio = "(own := worker(mcomp.Grid(**OPTIONS))).run(work)", "asyncio.run((own := worker(mcomp.aio.Grid(**OPTIONS))).run(work))"
-        for number, text in ((signal.SIGINT, blocking), (signal.SIGTERM, blocking), (signal.SIGINT, with_asyncio)):
+        for number, text in ((signal.SIGINT, blocking), (signal.SIGTERM, blocking), (signal.SIGINT, with_asyncio), (signal.SIGTERM, with_asyncio)):
             process = self.start(f"""
-                signal.signal(signal.SIGTERM, lambda *_: say("handler"))
+                signal.signal(signal.SIGTERM, lambda *_: (say("handler"), sys.exit(3)))
                 def work(_):
                     say("running")
                     while not own.stopping:
@@ -267,27 +294,31 @@ class Signals(Base):
                 {text}""")
             self.high.put("next")
             process.send_signal(number)
-            self.finish(process, "handler\n" if number == signal.SIGTERM else "")
+            self.finish(process, *(("handler\n", 3) if number == signal.SIGTERM else ()))
             self.assert_unused()
 
     def test_an_overdue_job_is_interrupted(self):
         blocking = """
-            for job in worker(mcomp.Grid(**OPTIONS), {}):
+            for job in worker(mcomp.Grid(**OPTIONS), {0}):
                 with job:
                     try:
                         hang()
-                    finally:
+                    except KeyboardInterrupt:
                         say("cleanup")
+                        if {0} > 1:
+                            raise
             os._exit(0)"""
         with_asyncio = """
             async def main():
-                async for job in worker(mcomp.aio.Grid(**OPTIONS), {}):
+                async for job in worker(mcomp.aio.Grid(**OPTIONS), {0}):
                     async with job:
                         try:
                             say("running")
                             await asyncio.Event().wait()
-                        finally:
+                        except asyncio.CancelledError:
                             say("cleanup")
+                            if {0} > 1:
+                                raise
                 await asyncio.sleep(0)
                 os._exit(asyncio.current_task().cancelling())
             asyncio.run(main())"""

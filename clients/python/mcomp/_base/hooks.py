@@ -70,6 +70,8 @@ def report_exception(text: str, error: BaseException) -> None:
     import logging  # imported lazily, since both are slow to load
     import traceback
     log = logger()
+    if not log.isEnabledFor(logging.ERROR):
+        return
     if log.propagate and logging.getLogger().handlers or any(not isinstance(one, logging.NullHandler) for one in log.handlers):
         log.error("%s", text, exc_info=error)
         return

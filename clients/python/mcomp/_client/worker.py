@@ -7,7 +7,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Awaitable, Generator
+from collections.abc import Generator
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Callable
 
@@ -19,7 +19,7 @@ from .._data import regions
 from .._structures import shutdown
 from .._structures.jobs import Job, Queue
 from .._structures.leases import Lease, flush_leases
-from .._structures.workers import GRACE_S, BaseLoop, BaseWorker, Source
+from .._structures.workers import GRACE_S, BaseLoop, BaseWorker, Source, check_function, check_result
 from ..errors import Closed, Error
 from .session import WakeableSession
 
@@ -208,7 +208,7 @@ class Worker(BaseWorker):
             while loop.pid == os.getpid():
                 job = loop.next_job()
                 if not loop.deliver(job):
-                    return
+                    break
                 assert job is not None
                 yield job
                 del job  # drop the reference, or the job's lease would be renewed while we wait for the next job
@@ -218,18 +218,17 @@ class Worker(BaseWorker):
                 if loop.pid == os.getpid():
                     loop.close()
             finally:
-                shutdown.remove_loop(loop)
+                deferred_exit = shutdown.remove_loop(loop)
+        if deferred_exit is not None:
+            raise deferred_exit
 
     def run(self, function: Callable[[Job], Any]) -> None:
         """Call ``function(job)`` for each job, inside ``with job``. Returns when the worker has stopped."""
-        import inspect  # imported lazily, since it is slow to load
-        if not callable(function) or inspect.iscoroutinefunction(function):
-            raise TypeError(f"{function!r} is not a blocking function: coroutines need the worker of mcomp.aio.Grid")
+        check_function(function, awaits=False)
         with contextlib.closing(self.__iter__()) as jobs:  # pylint: disable=unnecessary-dunder-call  # iter() would lose the type
             for job in jobs:
                 with job:
-                    if isinstance(function(job), Awaitable):  # the work has not been done
-                        raise TypeError(f"{function!r} has returned an awaitable, which needs the worker of mcomp.aio.Grid")
+                    check_result(function(job))
 
 
 class WorkerMixin:
@@ -246,6 +245,6 @@ class WorkerMixin:
         second signal, goes back to its queue without using an attempt. In the main thread, its ``with`` block is interrupted first.
 
         Signals are handled while a worker runs in the main thread, and then stop the workers of all threads. Handlers that the program has installed
-        are still called.
+        are still called; if one calls sys.exit(), that takes effect when the loop ends.
         """
         return Worker(self, queues, Queue, grace)

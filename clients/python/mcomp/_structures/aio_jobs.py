@@ -60,6 +60,9 @@ class AsyncJob(BaseJob):
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
         was_interrupted = self._is_interrupted
+        if self._is_stray_cancellation(error):
+            error, cause = RuntimeError("the job has awaited something that was cancelled"), error
+            error.__cause__ = cause
         try:
             await self._leave_block(error)
         except asyncio.CancelledError:
@@ -72,6 +75,12 @@ class AsyncJob(BaseJob):
         finally:
             self._block_owner = None
         return self._suppresses(error)
+
+    def _is_stray_cancellation(self, error: BaseException | None) -> bool:
+        """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a failure, or the job would end one worker
+        after another without using an attempt. Before Python 3.11, a task cannot tell."""
+        task = self._block_owner
+        return self._has_worker and isinstance(error, asyncio.CancelledError) and hasattr(task, "cancelling") and not task.cancelling()
 
     def _withdraw_interrupt(self) -> bool:
         """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has cancelled the task, too."""

@@ -14,7 +14,7 @@ from ..errors import Error
 from . import shutdown
 from .aio_jobs import AsyncJob, AsyncQueue
 from .leases import Lease, flush_leases
-from .workers import GRACE_S, BaseLoop, BaseWorker, Source
+from .workers import GRACE_S, BaseLoop, BaseWorker, Source, check_function, check_result
 
 
 class _AsyncLoop(BaseLoop):
@@ -112,7 +112,7 @@ class AsyncWorker(BaseWorker):
             while loop.pid == os.getpid():
                 job = await loop.next_job()
                 if not loop.deliver(job):
-                    return
+                    break
                 assert job is not None
                 yield job
                 del job  # drop the reference, or the job's lease would be renewed while we wait for the next job
@@ -122,19 +122,21 @@ class AsyncWorker(BaseWorker):
                 if loop.pid == os.getpid():
                     await loop.close()
             finally:
-                shutdown.remove_loop(loop)
+                deferred_exit = shutdown.remove_loop(loop)
+        if deferred_exit is not None:
+            raise deferred_exit
 
     async def run(self, function: Callable[[AsyncJob], Any]) -> None:
         """Like :meth:`mcomp.Worker.run`. What the function returns is awaited, if it can be."""
-        if not callable(function):
-            raise TypeError(f"{function!r} is not a function")
+        check_function(function, awaits=True)
         jobs = self.__aiter__()  # pylint: disable=unnecessary-dunder-call  # aiter() needs Python 3.10
         try:
             async for job in jobs:
                 async with job:
                     result = function(job)
                     if inspect.isawaitable(result):
-                        await result
+                        result = await result
+                    check_result(result)
         finally:
             await jobs.aclose()
 

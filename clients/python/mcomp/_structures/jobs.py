@@ -51,6 +51,7 @@ class BaseJob:
     """Base class of Job and AsyncJob. A job that was looked up or listed has no lease."""
 
     _block_owner: Any = None  # the thread's identifier or the task, while it is in the job's `with` block
+    _has_worker = False  # true if the job comes from a Worker, and not directly from a queue
     _is_overdue = False  # true once the grace period of the job's worker is over. Set by another thread
     _is_interrupted = False  # true once the worker has interrupted the `with` block
     _load_error: str | None = None  # why the queue's serializer could not load the value
@@ -119,10 +120,10 @@ class BaseJob:
             report_exception(f"{self!r} failed at attempt {self.attempts}", error)
         if self._ended:
             return None
+        if self._is_interrupted:  # the block may have swallowed the interrupt, or turned it into another exception
+            return UNUSED
         if error is None:
             return DONE
-        if self._is_interrupted:  # the block may have turned the interrupt into another exception
-            return UNUSED
         if is_failure(error) or isinstance(error, GeneratorExit):  # a generator cannot see whether its consumer has failed
             return Ending("job_retry", {"delay_ms": self._steps.retries.delay_ms(self.attempts), "error": encode_error(error)})
         return UNUSED

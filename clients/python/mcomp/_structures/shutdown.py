@@ -26,6 +26,8 @@ SLEEP_MAX_S = 3600.0
 class Supervised(Protocol):
     """A running loop of a worker. The methods may be called by any thread, and by signal handlers."""
 
+    thread: threading.Thread  # the thread that runs the loop
+
     def stop(self, at_once: bool) -> None:
         """Stops the worker. If `at_once`, its grace period is over."""
 
@@ -49,6 +51,7 @@ class _Monitor:
         self.loops: set[Supervised] = set()
         self.previous: dict[int, Any] = {}  # the replaced handler of each signal
         self.handled = self.received = 0  # stop signals, as counted by the handler and by the thread. Either may miss some
+        self.deferred_exit: SystemExit | None = None  # raised by the application's handler while the main thread had a loop
         self.is_closed = False
         self.reader, self.writer = socket.socketpair()
         self.writer.setblocking(False)
@@ -93,7 +96,16 @@ class _Monitor:
             self.handled += 1
             self.apply_signals()
         if _is_application_handler(previous):
-            previous(number, frame)
+            try:
+                previous(number, frame)
+            except SystemExit as error:
+                if not self.has_main_loop():
+                    raise
+                self.deferred_exit = error  # it would cut the running job short
+
+    def has_main_loop(self) -> bool:
+        """Returns true if the main thread runs a loop."""
+        return any(loop.thread is threading.main_thread() for loop in list(self.loops))
 
     def apply_signals(self) -> None:
         """Stops all loops if a stop signal has arrived, and ends their grace periods after a second one."""
@@ -157,19 +169,22 @@ def add_loop(loop: Supervised) -> None:
         monitor.apply_signals()
 
 
-def remove_loop(loop: Supervised) -> None:
-    """Unregisters a loop. After the last one, signals have their previous effect."""
+def remove_loop(loop: Supervised) -> SystemExit | None:
+    """Unregisters a loop. After the last one, signals have their previous effect. Returns a deferred exit, if the caller is to raise it."""
     with _state.lock:
-        monitor = _state.monitor
+        monitor, deferred_exit = _state.monitor, None
         if monitor is None:
-            return
+            return None
         monitor.loops.discard(loop)
+        if _is_main_thread() and not monitor.has_main_loop():
+            deferred_exit, monitor.deferred_exit = monitor.deferred_exit, None
         if monitor.loops or (monitor.previous and not _is_main_thread()):
-            return
+            return deferred_exit
         with contextlib.suppress(ValueError):
             monitor.restore()
         _state.monitor = None
     monitor.close()
+    return deferred_exit
 
 
 def wake_monitor() -> None:

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import math
 import os
+import threading
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Awaitable, Generator, Sequence
 from types import FrameType
 from typing import Any
 
@@ -25,6 +26,21 @@ from .waits import Wait
 GRACE_S = 8.0  # with UNWIND_S, less than the 10 s after which Docker kills a container
 UNWIND_S = 1.0  # time for an interrupted job to leave its `with` block, before it is returned in any case
 INTERRUPT_INTERVAL_S = 0.05  # an interrupt is repeated, since the job may be about to enter its block
+
+
+def check_function(function: Any, awaits: bool) -> None:
+    """Rejects an argument of run() whose call would not do the work. `awaits` is set for asyncio."""
+    import inspect  # imported lazily, since it is slow to load
+    if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"{function!r} cannot run a job: pass a function that is not a generator")
+    if inspect.iscoroutinefunction(function) and not awaits:
+        raise TypeError(f"{function!r} is a coroutine function: use the worker of mcomp.aio.Grid")
+
+
+def check_result(result: Any) -> None:
+    """Fails a job whose function has returned its work undone, as a wrapper of a generator or coroutine does."""
+    if isinstance(result, (Awaitable, Generator, AsyncGenerator)):
+        raise TypeError(f"the job's function has returned {result!r}, which nothing will run: finish the work in the function")
 
 
 class BaseWorker:
@@ -100,6 +116,7 @@ class BaseLoop:
 
     def __init__(self, worker: BaseWorker) -> None:
         self.worker, self.grid, self.pid = worker, worker._grid, os.getpid()
+        self.thread = threading.current_thread()
         self.sources = [Source(queue) for queue in worker._queues]
         self.job: BaseJob | None = None  # the job that the application has now
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
@@ -161,7 +178,7 @@ class BaseLoop:
         if job is None or self.worker.stopping:
             self.job = None
             return False
-        self.lease = None
+        self.lease, job._has_worker = None, True
         return True
 
     def release_job(self) -> None:
