@@ -17,7 +17,7 @@ import unittest
 from cli import TOP, commands, environment, run
 from lib import case
 from lib.grid import Grid, neighbours, program
-from lib.waiting import wait_for_end
+from lib.waiting import PATIENCE, wait_for_end
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")
@@ -26,7 +26,7 @@ SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-000
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
-ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"  # commands that may run until Ctrl-C
+ENDLESS = r"mcomp (--json |--timeout \S+ )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"  # may run until Ctrl-C
 
 
 def help_examples(command: str) -> list[str]:
@@ -194,6 +194,7 @@ class Examples(unittest.TestCase):
                 continue
             line = re.sub(r"(serve \S+)( --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[0].number}", line)
             line = re.sub(r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line)
+            line = line.replace("mcomp jobs work", f"mcomp --timeout {PATIENCE} jobs work")  # else a slow stop exits with 4
             line = re.sub(r"mcomp dev(?! --free-ports)", "mcomp dev --free-ports", line)
             line = re.sub(r"(mcomp dev .*--data) \S+", rf"\1 {self.disk} --nodes 1", line)
             with self.subTest(where=where, example=line):

@@ -61,6 +61,7 @@ class Work(unittest.TestCase):
         self.assertEqual((done.returncode, done.stderr.count("ä"), done.stderr.count("out")), (0, 200000, 2))
         job = json.loads(self.jobs("get", "q", 1, "--json").stdout)
         self.assertEqual((job["state"], job["error"]), ("failed", f"exit status 7: {'ä' * 446}?? end!"))
+        self.assertEqual(self.jobs("failed", "q").stdout.split("\t")[-1], "x" * 200 + "...\n")
 
     def test_backoff(self):
         self.jobs("put", "q", "x")
@@ -73,6 +74,28 @@ class Work(unittest.TestCase):
         self.jobs("put", "q", "x")
         for command, code in ((self.grid.path("missing"), 127), (self.grid.config, 126)):
             self.assertEqual((self.jobs("work", "q", "--", command).returncode, self.states()), (code, ["1\twaiting\t0\tx"]))
+
+    def test_a_closed_output_fails_no_job(self):
+        worker, _ = self.start_job("1h", f"{WAITER}; yes")
+        worker.stdout.close()
+        os.mkdir(self.release)
+        self.assertEqual((worker.wait(RUN_S), self.states()), (1, ["1\twaiting\t0\ta", "2\twaiting\t0\tb"]))
+
+    def test_the_grace_ends_although_nobody_reads_standard_error(self):
+        worker, _ = self.start_job("200ms", "echo $$; exec yes >&2")
+        worker.send_signal(signal.SIGTERM)
+        self.assertEqual((worker.wait(RUN_S), self.states()), (0, ["1\twaiting\t0\ta", "2\twaiting\t0\tb"]))
+
+    def test_a_stopped_worker_does_not_wait_for_a_frozen_node(self):
+        self.jobs("put", "q", "x")
+        worker = self.enterContext(start("-c", self.grid.config, "jobs", "work", "q", "--grace", 0, "--", "sh", "-c", WAITER, self.release))
+        self.addCleanup(worker.kill)
+        worker.stdout.readline()
+        self.grid.servers[0].kill(signal.SIGSTOP)
+        self.addCleanup(self.grid.servers[0].kill, signal.SIGCONT)
+        worker.send_signal(signal.SIGTERM)
+        self.assertIn(b"could not stop in time", worker.communicate(timeout=RUN_S)[1])
+        self.assertEqual(worker.returncode, 4)
 
     def test_wrong_usage(self):
         for arguments in (("q",), ("q,", "--", "true"), ("q,q", "--", "true"), ("q", "--backoff", "0.5", "--", "true"), ("q", "--lease", 0, "--", "true")):

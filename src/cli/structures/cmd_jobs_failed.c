@@ -10,6 +10,8 @@
 #include "cli/structures/job_queue.h"
 #include "cli/structures/value.h"
 
+#define SHOWN_VALUE_BYTES 200u
+
 struct failed_settings {
     const char *name;
     uint64_t number, limit, cursor;
@@ -46,8 +48,11 @@ static void add_to_page(void *arg, const struct mcomp_job_info *info)
     printf("%" PRIu64 "\t%s\t%" PRIu32 "\t", info->job.number, job_format_failure_time(info, when), info->job.attempts);
     value_put_escaped(info->error, strlen(info->error));
     putchar('\t');
-    page->out_of_memory |= !value_put_column(&info->job.value);
-    putchar('\n');
+    struct mcomp_value shown = info->job.value;
+    if (shown.bytes > SHOWN_VALUE_BYTES)
+        shown.bytes = text_whole(shown.data, SHOWN_VALUE_BYTES);
+    page->out_of_memory |= !value_put_column(&shown);
+    puts(shown.bytes < info->job.value.bytes ? "..." : "");
 }
 
 /** Prints the page at *cursor, and advances the cursor. */
@@ -86,9 +91,9 @@ const struct command command_jobs_failed = {
     .name = "jobs failed",
     .summary = "print failed jobs with their errors",
     .description = "Print a page of the failed jobs of queue NAME, each on a line: its number, when\n"
-                   "it failed, its attempts, its error and its value, with control characters as\n"
-                   "\\x0a. The order means nothing. With --json, each page is a document, whose\n"
-                   "member \"next\" is the cursor of the next page, or null.",
+                   "it failed, its attempts, its error and the first 200 bytes of its value, with\n"
+                   "control characters as \\x0a. The order means nothing. With --json, each page is a\n"
+                   "document with whole values, and \"next\" is the cursor of the next page, or null.",
     .examples = "  mcomp jobs failed mails\n"
                 "  mcomp --json jobs failed mails --all | jq -r '.jobs[].error'",
     .options = ARG_TABLE(list_options),

@@ -2,6 +2,7 @@
 /** mcomp jobs work: runs a command for each job. The library renews the job's lease meanwhile. */
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <math.h>
 #include <poll.h>
 #include <signal.h>
@@ -11,9 +12,11 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/structures/job_process.h"
 #include "cli/structures/job_queue.h"
@@ -24,6 +27,8 @@
 #define NS_PER_S UINT64_C(1000000000)
 #define DAY_NS (86400 * NS_PER_S)
 #define KILL_DELAY_MS 1000u  /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */
+#define RETURN_MS 800u       /* Time for giving the job back after that, without --timeout. With the default grace, all of it takes under 10 s. */
+#define FINAL_READS 256u     /* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
 #define RETRY_PAUSE_MS 200   /* Pause between requests to a node that is down. */
 #define NOT_FOUND_CODE 127   /* These three exit codes follow the shell convention. */
 #define NOT_EXECUTABLE_CODE 126
@@ -73,6 +78,24 @@ struct work {
 static _Atomic(struct mcomp_worker *) signalled_worker; /* NULL while the queues are being opened. */
 static atomic_int wake_fd = -1;                         /* An eventfd that becomes readable with each signal. It stays open until the process exits. */
 
+/* After a stop, this timer raises SIGALRM to end a worker that is stuck, for example because its node does not respond. Both variables are set
+ * before the handlers are installed. */
+static timer_t exit_timer;
+static uint32_t return_timeout_ms; /* Time allowed for giving the job back, or MCOMP_NO_TIMEOUT. */
+
+static bool is_stderr_writable(void)
+{
+    return poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, 0) > 0;
+}
+
+static void handle_exit_timer(int number UNUSED)
+{
+    static const char text[] = "mcomp: jobs work: could not stop in time; a job that it still had is available again when its lease expires\n";
+    if (is_stderr_writable())
+        (void)!write(STDERR_FILENO, text, sizeof text - 1);
+    _exit(CLI_UNREACHABLE);
+}
+
 static void handle_signal(int number)
 {
     const int saved_errno = errno;
@@ -81,6 +104,10 @@ static void handle_signal(int number)
         _exit(CLI_DONE);
     if (number != SIGCHLD)
         mcomp_worker_stop(worker);
+    if (number != SIGCHLD && return_timeout_ms != MCOMP_NO_TIMEOUT) {
+        const uint64_t left_ms = (uint64_t)mcomp_worker_time_left_ms(worker) + KILL_DELAY_MS + return_timeout_ms;
+        (void)timer_settime(exit_timer, 0, &(struct itimerspec){.it_value = clock_timespec(left_ms * 1000000u)}, NULL);
+    }
     (void)!write(wake_fd, &(uint64_t){1}, sizeof(uint64_t));
     errno = saved_errno;
 }
@@ -93,40 +120,62 @@ static void set_signal_handlers(void (*handler)(int))
     (void)sigaction(SIGCHLD, &action, NULL);
 }
 
-/** Waits for a signal or for output of the process, and forwards that output. */
-static void wait_for_event(struct job_process *process, uint32_t timeout_ms)
+/** Waits for a signal, or until `fd` is ready for `events`. Returns true if it is. */
+static bool wait_for_event(int fd, short events, uint32_t timeout_ms)
 {
-    struct pollfd fds[] = {{.fd = wake_fd, .events = POLLIN}, {.fd = process->stderr_fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = wake_fd, .events = POLLIN}, {.fd = fd, .events = events}};
     uint64_t signals;
     (void)poll(fds, 2, timeout_ms == MCOMP_NO_TIMEOUT ? -1 : (int)timeout_ms);
     if (fds[0].revents)
         (void)!read(wake_fd, &signals, sizeof signals);
-    if (fds[1].revents)
-        (void)job_process_forward_stderr(process);
+    return fds[1].revents != 0;
+}
+
+/** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the grace period ends, and then discards the piece.
+ *  Returns false if there was no output. */
+static bool forward_stderr(const struct work *work, struct job_process *process)
+{
+    char data[PIPE_BUF]; /* A writable pipe accepts this much without blocking. */
+    const size_t bytes = job_process_read_stderr(process, data, sizeof data);
+    for (uint32_t left_ms = 1; bytes > 0 && left_ms > 0;) {
+        left_ms = mcomp_worker_time_left_ms(work->worker);
+        if (wait_for_event(STDERR_FILENO, POLLOUT, left_ms)) {
+            (void)fwrite(data, 1, bytes, stderr);
+            break;
+        }
+    }
+    return bytes > 0;
+}
+
+/** Forwards the command's standard error until it exits or the time is over. `until_ns` is a deadline, or 0 for the end of the grace period.
+ *  Returns true if the command has exited. */
+static bool wait_for_exit(const struct work *work, struct job_process *process, uint64_t until_ns)
+{
+    while (!job_process_has_exited(process)) {
+        const uint32_t left_ms = until_ns ? long_wait_remaining_ms(until_ns) : mcomp_worker_time_left_ms(work->worker);
+        if (left_ms == 0)
+            return false;
+        if (wait_for_event(process->stderr_fd, POLLIN, left_ms))
+            (void)forward_stderr(work, process);
+    }
+    return true;
 }
 
 /* ---- one job ---- */
 
 enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST };
 
-/** Stops the command and its children, first with SIGTERM. */
-static void terminate_process(struct job_process *process)
-{
-    const uint64_t until_ns = long_wait_deadline_ns(KILL_DELAY_MS);
-    job_process_signal(process, SIGTERM);
-    while (!job_process_has_exited(process) && long_wait_remaining_ms(until_ns) > 0)
-        wait_for_event(process, long_wait_remaining_ms(until_ns));
-    job_process_signal(process, SIGKILL);
-}
-
 /** Waits until the command exits or its grace period ends. A command that had to be terminated has not done its job, whatever its exit status. */
 static enum job_outcome supervise(const struct work *work, struct job_process *process)
 {
-    bool has_exited;
-    while (!(has_exited = job_process_has_exited(process)) && mcomp_worker_time_left_ms(work->worker) > 0)
-        wait_for_event(process, mcomp_worker_time_left_ms(work->worker));
-    if (!has_exited)
-        terminate_process(process);
+    const bool has_exited = wait_for_exit(work, process, 0);
+    if (!has_exited) {
+        job_process_signal(process, SIGTERM);
+        (void)wait_for_exit(work, process, long_wait_deadline_ns(KILL_DELAY_MS));
+        job_process_signal(process, SIGKILL);
+    }
+    for (unsigned i = 0; i < FINAL_READS && forward_stderr(work, process); i++)
+        continue;
     job_process_finish(process);
     const int code = WIFEXITED(process->status) ? WEXITSTATUS(process->status) : SIGNAL_CODE + WTERMSIG(process->status);
     /* A service manager may signal the command together with the worker. That is not the job's fault. */
@@ -175,14 +224,22 @@ static enum cli_exit run_job(const struct work *work, size_t queue, const struct
     struct job_process process;
     struct mcomp_error error;
     char reason[MCOMP_JOB_ERROR_MAX + 1] = "";
-    const int start_error = job_process_start(&process, cli->line, work->names[queue], job, cli->json ? STDERR_FILENO : STDOUT_FILENO);
-    const enum job_outcome outcome = start_error ? OUTCOME_INTERRUPTED : supervise(work, &process);
+    const int stdout_fd = cli->json ? STDERR_FILENO : STDOUT_FILENO;
+    const int start_error = job_process_start(&process, cli->line, work->names[queue], job, stdout_fd);
+    enum job_outcome outcome = start_error ? OUTCOME_INTERRUPTED : supervise(work, &process);
+    const bool lacks_output = outcome == OUTCOME_ERROR && out_is_gone(stdout_fd); /* Every further job would fail in the same way. */
+    if (lacks_output)
+        outcome = OUTCOME_INTERRUPTED;
     if (outcome == OUTCOME_ERROR)
         job_process_format_error(&process, reason);
     const enum mcomp_status status = settle_job(work, work->queues[queue], job, outcome, reason, &error);
     if (start_error)
         return cli_quit(cli, (enum cli_exit)(start_error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", cli->line[0],
                         strerror(start_error));
+    if (lacks_output && status == MCOMP_OK)
+        return cli_quit(cli, CLI_FAILED, "the output is closed: job %" PRIu64 " of %s is back in its queue", job->number, work->names[queue]);
+    if (status == MCOMP_OK && !cli->json && mcomp_worker_time_left_ms(work->worker) == 0 && !is_stderr_writable())
+        return CLI_DONE; /* A message would block the exit. */
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         return report_outcome(cli, work->names[queue], job, status == MCOMP_OK ? outcome : OUTCOME_LOST, reason);
     cli_message(cli, "the result of job %" PRIu64 " of %s may not be recorded, so it may run again", job->number, work->names[queue]);
@@ -278,8 +335,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 {
     struct work work = {.cli = cli, .settings = opaque};
     wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (wake_fd < 0)
-        return cli_quit(cli, CLI_FAILED, "cannot create a descriptor for signals: %s", strerror(errno));
+    if (wake_fd < 0 || timer_create(CLOCK_MONOTONIC, NULL, &exit_timer) < 0)
+        return cli_quit(cli, CLI_FAILED, "cannot prepare for signals: %s", strerror(errno));
+    return_timeout_ms = cli_other_timeout_ms(cli, RETURN_MS);
+    (void)signal(SIGALRM, handle_exit_timer);
     enum cli_exit code = check_settings(&work);
     if (code == CLI_DONE) {
         set_signal_handlers(handle_signal);

@@ -19,8 +19,6 @@
 #define VARIABLE_PREFIX "MCOMP_JOB_"
 #define VARIABLES 4u
 #define VARIABLE_BYTES 96u
-#define READ_BYTES 16384u
-#define FINAL_READS 64u /* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
 
 /* ---- starting ---- */
 
@@ -145,21 +143,19 @@ int job_process_start(struct job_process *process, char *const *line, const char
 
 /* ---- the running process ---- */
 
-bool job_process_forward_stderr(struct job_process *process)
+size_t job_process_read_stderr(struct job_process *process, char *data, size_t capacity)
 {
-    char data[READ_BYTES];
-    ssize_t count = process->stderr_fd < 0 ? 0 : read(process->stderr_fd, data, sizeof data);
+    ssize_t count = process->stderr_fd < 0 ? 0 : read(process->stderr_fd, data, capacity);
     if (count == 0)
         close_if_open(&process->stderr_fd);
     if (count <= 0)
-        return false;
-    (void)fwrite(data, 1, (size_t)count, stderr);
+        return 0;
     size_t added = (size_t)count < sizeof process->tail ? (size_t)count : sizeof process->tail;
     size_t retained = process->tail_bytes < sizeof process->tail - added ? process->tail_bytes : sizeof process->tail - added;
     memmove(process->tail, process->tail + process->tail_bytes - retained, retained);
     memcpy(process->tail + retained, data + (size_t)count - added, added);
     process->tail_bytes = retained + added;
-    return true;
+    return (size_t)count;
 }
 
 bool job_process_has_exited(const struct job_process *process)
@@ -183,8 +179,6 @@ void job_process_finish(struct job_process *process)
 {
     while (waitpid(process->pid, &process->status, 0) < 0)
         MC_ASSERT(errno == EINTR);
-    for (unsigned i = 0; i < FINAL_READS && job_process_forward_stderr(process); i++)
-        continue;
     close_if_open(&process->stderr_fd);
 }
 

@@ -23,8 +23,8 @@ struct job_process {
  *  `stdout_fd`. Returns 0 or an errno value. After 0, the caller must call job_process_finish(). */
 int job_process_start(struct job_process *process, char *const *line, const char *queue, const struct mcomp_job *job, int stdout_fd);
 
-/** Copies some of the process's standard error to ours, and retains its end. Does not wait for input. Returns false if there was none. */
-bool job_process_forward_stderr(struct job_process *process);
+/** Reads up to `capacity` bytes of the process's standard error, and retains its end. Does not wait. Returns the number of bytes. */
+size_t job_process_read_stderr(struct job_process *process, char *data, size_t capacity);
 
 /** Returns true if the process has exited. Does not wait. Its id stays reserved until job_process_finish(). */
 bool job_process_has_exited(const struct job_process *process);
@@ -32,7 +32,7 @@ bool job_process_has_exited(const struct job_process *process);
 /** Sends a signal to the process and the other members of its process group. */
 void job_process_signal(const struct job_process *process, int number);
 
-/** Waits for the process to exit, forwards the rest of its standard error, and sets `status`. */
+/** Waits for the process to exit, sets `status`, and closes the pipe. */
 void job_process_finish(struct job_process *process);
 
 /** Formats why the finished process failed: its exit status or signal, and the end of its standard error. */
