@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -39,11 +40,33 @@ func TestFailureText(t *testing.T) {
 }
 
 func TestJobControl(t *testing.T) {
-	_, g := serve(t, 1, "16MiB")
+	s, g := serve(t, 1, "16MiB")
 	t.Run("failed jobs", func(t *testing.T) { testFailedJobs(t, g) })
+	t.Run("first calls", func(t *testing.T) { testFirstCallsShareOneOpen(t, open(t, s.Config)) })
 	t.Run("backoff", func(t *testing.T) { testWorkerBacksOff(t, g) })
 	t.Run("transaction", func(t *testing.T) { testUniqueJobInTransaction(t, g) })
 	t.Run("schedule", func(t *testing.T) { testSchedule(t, g) })
+}
+
+func testFirstCallsShareOneOpen(t *testing.T, g *Grid) {
+	var opens atomic.Int32
+	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op == "open_part" {
+			opens.Add(1)
+		}
+		return next(ctx)
+	}})
+	const callers = 50
+	ctx, q := patient(t), g.Jobs("new", nil)
+	concurrently(callers, func(i int) {
+		if _, err := q.Put(ctx, i); err != nil {
+			t.Error(err)
+		}
+	})
+	if opens.Load() >= callers {
+		t.Errorf("%d calls sent %d requests to open the queue", callers, opens.Load())
+	}
+	expectCounts(t, q, JobCounts{Waiting: callers})
 }
 
 // failJobs runs a worker that fails `count` attempts.

@@ -29,6 +29,7 @@ type partCache struct {
 	mu       sync.Mutex
 	parts    []*partRegion   // sorted by hash range, or nil if not looked up yet
 	suspects map[uint32]bool // first hashes of the parts on which a request has failed since they were last opened
+	opening  chan struct{}   // closed when the call that is looking up the parts has finished; nil if there is none
 }
 
 // A partRegion is the region that backs one part of a structure.
@@ -106,19 +107,51 @@ func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegio
 	return at.find(all), nil
 }
 
-// partRegions returns the regions of all parts, opening the structure if it is not cached.
+// partRegions returns the regions of all parts, opening the structure if it is not cached. Concurrent calls share one attempt, since they would
+// otherwise all compete to create the same regions.
 func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
+	var waiting context.Context
 	for {
 		s.cache.mu.Lock()
-		all := s.cache.parts
-		s.cache.mu.Unlock()
-		if all != nil {
-			return all, nil
+		all, opening := s.cache.parts, s.cache.opening
+		if all == nil && opening == nil {
+			s.cache.opening = make(chan struct{})
 		}
-		if _, err := s.open(ctx, false); err != nil {
+		s.cache.mu.Unlock()
+		var err error
+		switch {
+		case all != nil:
+			return all, nil
+		case opening == nil:
+			err = s.openForAll(ctx)
+		default:
+			if waiting == nil { // Config.Timeout limits the whole wait, however many attempts of other calls fail
+				var cancel context.CancelFunc
+				waiting, cancel = s.grid.withTimeout(ctx)
+				defer cancel()
+			}
+			select {
+			case <-opening:
+			case <-waiting.Done():
+				_, err = s.open(waiting, false) // fails at once, with the state of the node as the reason
+			}
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
+}
+
+// openForAll opens the structure, and then wakes the calls that wait for it.
+func (s *structure) openForAll(ctx context.Context) error {
+	defer func() {
+		s.cache.mu.Lock()
+		defer s.cache.mu.Unlock()
+		close(s.cache.opening)
+		s.cache.opening = nil
+	}()
+	_, err := s.open(ctx, false)
+	return err
 }
 
 // invalidate clears the cached regions if they include old. It is called when a part was missing or full.
