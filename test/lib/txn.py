@@ -2,8 +2,11 @@
 """Raw transactions: a client that keeps the rules only as far as a test tells it to."""
 import os
 
+from lib import wire
+
 OUTCOME = {1: "COMMITTED", 2: "PREPARED", 3: "ABORTED", 4: "NO_SESSION", 5: "STALE", 6: "MISUSE"}
 REASON = {0: "", 1: "BUSY", 2: "COMPARE", 3: "FROZEN", 4: "MEMORY", 5: "TOLD", 6: "FORCED"}
+PADDING = b"\xfa\x7f\x7f" + bytes(127)  # An unknown field. A node looks into an incomplete request only if it is long enough.
 
 
 def word(value):
@@ -78,3 +81,17 @@ class Session:
 
     def close(self):
         return self.connection.call("close_session", session=self.number, generation=self.generation)
+
+
+def prepare_on_all(sessions, items, operation="prepare"):
+    """Prepares transaction 1 of {node: session} with {node: items}, and returns the votes.
+
+    A node aborts if it is asked for its vote and its own request stays away for a second, but not while that request is arriving. So the last bytes of all
+    requests are sent last."""
+    participants = [(node, session.id(1)) for node, session in sessions.items()]
+    frames = {node: wire.frame(wire.encode("Request", {"id": 1, operation: session.prepare_fields(1, participants, **items[node])}) + PADDING)
+              for node, session in sessions.items()}
+    for piece in slice(-1), slice(-1, None):
+        for node, session in sessions.items():
+            session.connection.raw(frames[node][piece])
+    return [said(session.connection.receive()) for session in sessions.values()]

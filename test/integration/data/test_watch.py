@@ -180,9 +180,9 @@ class Watch(unittest.TestCase):
                 with Connection(grid.port(0)) as locker, Connection(grid.port(1)) as other:
                     here, there = Session(locker), Session(other)
                     both = [(0, here.id(1)), (1, there.id(1))]
-                    self.assertEqual(said(here.prepare(1, both, writes=[write(place, b"locked")])), "PREPARED")
                     grid.servers[1].kill(signal.SIGSTOP)
                     try:
+                        self.assertEqual(said(here.prepare(1, both, writes=[write(place, b"locked")])), "PREPARED")
                         number = node.send("read", address=place, length=1)
                         if select.select([node.socket], [], [], 3)[0]:
                             self.fail(node.receive())  # or Closed, since the transaction took longer than idle_timeout

@@ -15,7 +15,7 @@ from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.snapshots import FROZEN, GROWN, Exchange
-from lib.txn import Session, add, said, word
+from lib.txn import Session, add, prepare_on_all, said, word
 from lib.waiting import wait_until
 from lib.wire import Connection, frame, varint
 
@@ -213,10 +213,8 @@ class Joining(unittest.TestCase):
         with Grid(nodes=1) as grid:
             grid.add_node()
             with Connection(grid.port(0)) as first, Connection(grid.port(1)) as second:
-                sessions = [Session(first), Session(second)]
-                participants = [(node, session.id(1)) for node, session in enumerate(sessions)]
-                for node, session in enumerate(sessions):
-                    self.assertEqual(said(session.prepare(1, participants, adds=[add(node * K, 5)])), "PREPARED")
+                sessions = {0: Session(first), 1: Session(second)}
+                self.assertEqual(prepare_on_all(sessions, {node: {"adds": [add(node * K, 5)]} for node in sessions}), ["PREPARED"] * 2)
                 beyond = [(0, sessions[0].id(1, lane=1)), (2, sessions[1].id(1))]
                 self.assertEqual(said(sessions[0].prepare(1, beyond, lane=1, adds=[add(64, 5)])), "INVALID_ARGUMENT")
                 grid.kill(0)

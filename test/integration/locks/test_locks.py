@@ -107,10 +107,12 @@ class Locks(unittest.TestCase):
         self.assertTrue(other.connection.receive()["take"]["taken"])
 
     def test_prepared_transaction_blocks_only_its_own_lock_word(self) -> None:
+        self.grid.servers[1].kill(signal.SIGSTOP)  # Without the other participant, node 0 cannot decide by itself.
+        self.addCleanup(self.grid.servers[1].kill, signal.SIGCONT)
         owner = self.owner()
         with Connection(self.grid.port()) as client:
             session = Session(client)
-            self.assertEqual(said(session.prepare(1, writes=[write(48, b"12345678")])), "PREPARED")
+            self.assertEqual(said(session.prepare(1, [(0, session.id(1)), (1, session.id(1))], writes=[write(48, b"12345678")])), "PREPARED")
             number = owner.send(48)
             self.assertTrue(owner.take(4096)["taken"])
             self.assertEqual(said(session.decide(1, False)), "ABORTED TOLD")

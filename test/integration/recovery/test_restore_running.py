@@ -18,7 +18,7 @@ from lib import case
 from lib.grid import Grid, program
 from lib.restorer import Restorer
 from lib.snapshots import FROZEN, Exchange, directory, late, take
-from lib.txn import Session, said, write
+from lib.txn import Session, prepare_on_all, said, write
 from lib.waiting import PATIENCE, wait_for_end, wait_until, with_growing_time_outs
 from lib.wire import Connection
 
@@ -207,9 +207,7 @@ class Others(Running):
             answer = take(grid)
             self.assertEqual(answer["status"], "OK", answer["message"])
             here, there = Session(node), Session(other)
-            both = [(0, here.id(1)), (1, there.id(1))]
-            self.assertEqual(said(here.prepare(1, both, writes=[write(0, b"doubt")])), "PREPARED")
-            self.assertEqual(said(there.prepare(1, both, writes=[write(K, b"doubt")])), "PREPARED")
+            self.assertEqual(prepare_on_all({0: here, 1: there}, {node: {"writes": [write(node * K, b"doubt")]} for node in (0, 1)}), ["PREPARED"] * 2)
             self.restore(grid, os.path.join(directory(grid), answer["take_snapshot"]["file"]))
             self.assertNotEqual(said(here.decide(1, True)), "COMMITTED")
             self.assertNotEqual(said(there.decide(1, True)), "COMMITTED")

@@ -95,15 +95,13 @@ class Basics(RegionTestCase):
         self.region("create", "old", 800 * KIB, "--node", 0)
         location = self.regions()["old"]["address"] + 400 * KIB  # a page that was never written
         with wire.Connection(self.grid.port(0)) as one, wire.Connection(self.grid.port(1)) as two, ThreadPoolExecutor(1) as pool:
-            ids = [txn.Session(one).id(1), txn.Session(two).id(1)]
-            named = [{"node": node, "id": ids[node]} for node in range(2)]
-            for node, connection in enumerate((one, two)):
-                write = {"address": location + node * K, "data": b"late"}
-                self.assertEqual(connection.call("prepare", id=ids[node], participants=named, items={"writes": [write]})["transaction"]["outcome"], 2)
+            sessions = {0: txn.Session(one), 1: txn.Session(two)}
+            items = {node: {"writes": [txn.write(location + node * K, b"late")]} for node in sessions}
+            self.assertEqual(txn.prepare_on_all(sessions, items), ["PREPARED"] * 2)
             drop = pool.submit(self.region, "drop", "old")
             wait_until(lambda: "old" not in self.regions())
-            for node, connection in enumerate((one, two)):
-                self.assertEqual(connection.call("decide", id=ids[node], commit=True)["transaction"]["outcome"], 1)
+            for session in sessions.values():
+                self.assertEqual(txn.said(session.decide(1, True)), "COMMITTED")
             drop.result()
         self.assertEqual(self.read(location, 4), bytes(4))
 

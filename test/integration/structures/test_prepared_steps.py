@@ -19,24 +19,30 @@ COMMITTED, PREPARED, ABORTED = 1, 2, 3
 BUSY, COMPARE = 1, 2
 ABSENT, JOB_LOST = 2, 6
 DICT, JOBS, LOG, WORDS = 64 * KIB, 64 * KIB + 2 * MIB, 64 * KIB + 4 * MIB, 7 * MIB  # offsets of the structures within each node
+NODES, SILENT_NODE = (0, 2), 1  # The last node must be up, because it has the region directory.
 KINDS = {DICT: "dict", JOBS: "jobs", LOG: "log"}
 
 
 class PreparedStepsTestCase(unittest.TestCase):
-    """A client with a session on each of two nodes."""
+    """A client with a session on each of two nodes.
+
+    Participants that can reach each other resolve a transaction by themselves after 100 ms. So that only the test decides, however slow it is, each node is
+    told that the other participant is SILENT_NODE, which is down."""
 
     def open(self, grid: Any = None) -> None:
-        self.grid = grid or self.enterContext(Grid(nodes=2, segment_size=SIZE))
+        self.grid = grid or self.enterContext(Grid(nodes=3, segment_size=SIZE))
+        if not grid:
+            self.grid.kill(SILENT_NODE)
         self.connect()
         self.parts = {}
-        for node in range(2):
+        for node in NODES:
             for location, kind in KINDS.items():
                 part = {"address": node * SIZE + location, "length": MIB}
                 self.parts[node, location] = {**part, "id": self.call_ok(node, "open_part", part=part, **{kind: {}})["id"]}
-        self.sessions = [txn.Session(connection) for connection in self.connections]
+        self.sessions = {node: txn.Session(self.connections[node]) for node in NODES}
 
     def connect(self) -> None:
-        self.connections = [self.enterContext(wire.Connection(self.grid.port(node))) for node in range(2)]
+        self.connections = {node: self.enterContext(wire.Connection(self.grid.port(node))) for node in NODES}
 
     def call_ok(self, node: int, operation: str, **fields: Any) -> dict[str, Any]:
         response = self.connections[node].call(operation, **fields)
@@ -48,8 +54,9 @@ class PreparedStepsTestCase(unittest.TestCase):
         return {"part": self.parts[node, location], kind: fields}
 
     def prepare_fields(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> dict[str, Any]:
-        ids = [session.id(sequence, lane) for session in self.sessions]
-        return {"id": ids[node], "participants": [{"node": there, "id": ids[there]} for there in range(2)], "items": {"steps": list(steps), **items}}
+        txn_id = self.sessions[node].id(sequence, lane)
+        participants = [{"node": there, "id": txn_id} for there in sorted((node, SILENT_NODE))]
+        return {"id": txn_id, "participants": participants, "items": {"steps": list(steps), **items}}
 
     def prepare(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> dict[str, Any]:
         return self.call_ok(node, "prepare_steps", **self.prepare_fields(node, sequence, *steps, lane=lane, **items))
@@ -61,7 +68,7 @@ class PreparedStepsTestCase(unittest.TestCase):
         return found
 
     def decide(self, sequence: int, commit: bool, lane: int = 0) -> None:
-        for node in range(2):
+        for node in NODES:
             result = self.call_ok(node, "decide", id=self.sessions[node].id(sequence, lane), commit=commit)
             self.assertEqual(result["outcome"], COMMITTED if commit else ABORTED)
 
@@ -88,23 +95,23 @@ class Decisions(PreparedStepsTestCase):
         self.open()
         self.execute(0, self.step(0, JOBS, "job_put", value={"text": b"mail"}))
         job = self.take(0)
-        steps = [self.step(0, JOBS, "job_done", **job)], [self.put(1, b"mail", 7), self.step(1, LOG, "log_append", value={"text": b"sent"})]
+        steps = [self.step(0, JOBS, "job_done", **job)], [self.put(2, b"mail", 7), self.step(2, LOG, "log_append", value={"text": b"sent"})]
         for sequence, commit in ((1, False), (2, True)):
             self.prepare_ok(0, sequence, *steps[0])
-            first = self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
+            first = self.prepare_ok(2, sequence, *steps[1], adds=[txn.add(2 * SIZE + WORDS, 5)], reads=[txn.read(2 * SIZE + WORDS)])
             # A repeated Prepare gets the recorded result.
-            self.assertEqual(self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)]), first)
+            self.assertEqual(self.prepare_ok(2, sequence, *steps[1], adds=[txn.add(2 * SIZE + WORDS, 5)], reads=[txn.read(2 * SIZE + WORDS)]), first)
             self.assertEqual(first[1]["number"], 1)
-            with wire.Connection(self.grid.port(1)) as other:  # blocks until the decision, then sees all or nothing
-                other.send("dict_get", part=self.parts[1, DICT], key=b"mail")
-                self.assertEqual(other.call("read", address=SIZE + WORDS + 64, length=8)["status"], "OK")
+            with wire.Connection(self.grid.port(2)) as other:  # blocks until the decision, then sees all or nothing
+                other.send("dict_get", part=self.parts[2, DICT], key=b"mail")
+                self.assertEqual(other.call("read", address=2 * SIZE + WORDS + 64, length=8)["status"], "OK")
                 self.decide(sequence, commit)
                 self.assertEqual(bool(other.receive()["dict_get"].get("entry")), commit)
-        again = self.prepare(1, 2, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
+        again = self.prepare(2, 2, *steps[1], adds=[txn.add(2 * SIZE + WORDS, 5)], reads=[txn.read(2 * SIZE + WORDS)])
         self.assertEqual((again["outcome"], again["steps"], again["answer"]), (COMMITTED, first, bytes(16)))
-        self.assertEqual(self.get(1, b"mail"), {"integer": 7})
-        self.assertEqual([entry["value"] for entry in self.call_ok(1, "log_read", part=self.parts[1, LOG])["entries"]], [{"text": b"sent"}])
-        self.assertEqual(self.connections[1].call("read", address=SIZE + WORDS, length=8)["read"]["data"], txn.word(5))
+        self.assertEqual(self.get(2, b"mail"), {"integer": 7})
+        self.assertEqual([entry["value"] for entry in self.call_ok(2, "log_read", part=self.parts[2, LOG])["entries"]], [{"text": b"sent"}])
+        self.assertEqual(self.connections[2].call("read", address=2 * SIZE + WORDS, length=8)["read"]["data"], txn.word(5))
         result = self.prepare(0, 3, *steps[0])
         self.assertEqual((result["outcome"], result["reason"], result["refusal"]), (ABORTED, COMPARE, JOB_LOST))
 
@@ -120,7 +127,6 @@ class Decisions(PreparedStepsTestCase):
 
     def test_clear_waits_for_the_decision(self) -> None:
         self.open()
-        self.grid.kill(1)  # Otherwise the nodes could reach the decision by themselves.
         clear = self.step(0, DICT, "dict_clear")
         for sequence, step in enumerate([self.put(0, b"a", 1), self.step(0, DICT, "dict_check", key=b"a")], 1):
             self.execute(0, self.put(0, b"old", 1))
@@ -137,7 +143,6 @@ class Decisions(PreparedStepsTestCase):
         self.open()
         part, keys = self.parts[0, DICT], [b"%d" % number for number in range(20)] + [b"locked"]
         items = [{"key": key, "value": {"integer": 2}} for key in keys]
-        self.grid.kill(1)  # Otherwise the nodes could reach the decision by themselves.
         self.prepare_ok(0, 1, self.put(0, b"locked", 1))
         done = 0
         while (response := self.connections[0].call("dict_put_many", timeout_ms=50, part=part, items=items[done:]))["status"] == "OK":
@@ -189,7 +194,7 @@ class Decisions(PreparedStepsTestCase):
             put = self.step(0, JOBS, "job_put_unique", key=b"%d" % sequence, value={"data": bytes(5000)})
             first, second = self.prepare_ok(0, sequence, put, put)
             self.assertEqual((first["found"], second["found"], second["number"]), (False, True, first["number"]))
-            self.prepare_ok(1, sequence, self.put(1, b"a", 1))
+            self.prepare_ok(2, sequence, self.put(2, b"a", 1))
             self.assertEqual(self.prepare(0, sequence, put, lane=1)["reason"], BUSY)
             with wire.Connection(self.grid.port(0)) as other:
                 other.send("execute_steps", items={"steps": [self.step(0, JOBS, "job_put_unique", key=b"%d" % sequence, value={"integer": 1})]})
@@ -204,7 +209,7 @@ class Decisions(PreparedStepsTestCase):
         with wire.Connection(self.grid.port(0)) as worker:
             worker.send("execute_steps", wait_ms=60000, items={"steps": [self.step(0, JOBS, "job_take")]})
             self.prepare_ok(0, 1, self.step(0, JOBS, "job_put", value={"integer": 5}))
-            self.prepare_ok(1, 1, self.put(1, b"a", 1))
+            self.prepare_ok(2, 1, self.put(2, b"a", 1))
             self.decide(1, True)
             self.assertEqual(worker.receive()["transaction"]["steps"][0]["jobs"][0]["value"], {"integer": 5})
 
@@ -243,7 +248,7 @@ class Capacity(PreparedStepsTestCase):
         other = self.enterContext(wire.Connection(self.grid.port(0)))
         for sequence in range(1, 41):  # Some of these keys are in the blocks in which the put looks for space.
             self.prepare_ok(0, sequence, self.step(0, DICT, "dict_remove", key=b"%d" % sequence))
-            self.prepare_ok(1, sequence, self.put(1, b"key", 1))
+            self.prepare_ok(2, sequence, self.put(2, b"key", 1))
             other.send("execute_steps", items=large_put(stored))
             wait_until(is_answered_or_waiting, what="a reply, or a wait for the lock")
             self.decide(sequence, False)
@@ -282,21 +287,22 @@ class Failures(PreparedStepsTestCase):
         return result["outcome"], result["steps"][0]["sum"]
 
     def assert_committed(self) -> None:
-        self.assertEqual((self.get(0, b"a"), self.get(1, b"b")), ({"integer": 11}, {"integer": 1}))
+        self.assertEqual((self.get(0, b"a"), self.get(2, b"b")), ({"integer": 11}, {"integer": 1}))
         self.assertEqual(self.execute(0, self.step(0, JOBS, "job_take"))[0]["jobs"][0]["value"], {"integer": 7})
         self.assertEqual([entry["value"] for entry in self.call_ok(0, "log_read", part=self.parts[0, LOG])["entries"]], [{"integer": 8}])
 
     def prepare_both(self) -> None:
+        """Prepares a transaction that the two nodes can resolve."""
         self.execute(0, self.put(0, b"a", 1))
-        self.prepare_ok(0, 1, *self.changes())
-        self.prepare_ok(1, 1, self.put(1, b"b", 1))
+        items = {0: {"steps": self.changes()}, 2: {"steps": [self.put(2, b"b", 1)]}}
+        self.assertEqual(txn.prepare_on_all(self.sessions, items, "prepare_steps"), ["PREPARED"] * 2)
 
     def test_steps_stay_prepared_across_a_server_kill(self) -> None:
         self.open()
-        self.prepare_both()
-        for node in (1, 0):
-            self.grid.kill(node)
-        self.grid.start(0)  # without node 1, node 0 cannot learn the outcome
+        self.execute(0, self.put(0, b"a", 1))
+        self.prepare_ok(0, 1, *self.changes())
+        self.grid.kill(0)
+        self.grid.start(0)
         with wire.Connection(self.grid.port(0)) as client, wire.Connection(self.grid.port(0)) as other:
             other.send("execute_steps", items={"steps": [self.step(0, DICT, "dict_add", key=b"a", integer=1)]})
             self.assertEqual(self.repeat_prepare(client), (PREPARED, {"integer": 11}))
@@ -337,13 +343,14 @@ class InvalidRequests(PreparedStepsTestCase):
             self.assertIn(words, response["message"])
         refused("takes 1 to 100", self.prepare_fields(0, 1))
         refused("take a job in a transaction of its own", self.prepare_fields(0, 1, self.step(0, JOBS, "job_take")))
-        refused("send each node its own part", self.prepare_fields(0, 1, put, self.put(1, b"a", 1)))
-        refused("", self.prepare_fields(0, 1, self.put(1, b"a", 1)), status="WRONG_NODE")
+        refused("send each node its own part", self.prepare_fields(0, 1, put, self.put(2, b"a", 1)))
+        refused("", self.prepare_fields(0, 1, self.put(2, b"a", 1)), status="WRONG_NODE")
         refused("send it as execute_steps or prepare_steps", self.prepare_fields(0, 1, put), operation="prepare")
         refused("not among the participants", {**self.prepare_fields(0, 1, put), "participants": self.prepare_fields(0, 1)["participants"][1:]})
         refused("no transaction id", {name: value for name, value in self.prepare_fields(0, 1, put).items() if name != "id"})
         refused("look its name up", self.prepare_fields(0, 1, {**put, "part": {**put["part"], "id": 1}}), status="NOT_FOUND")
         self.prepare_ok(0, 1, put)  # none of the refusals was recorded
+        self.call_ok(0, "decide", id=self.sessions[0].id(1), commit=False)
 
 
 if __name__ == "__main__":

@@ -242,9 +242,11 @@ class Failures(MultiStepTestCase):
 
     def test_steps_wait_for_a_prepared_transaction(self) -> None:
         """The prepared transaction has locked lines in the structure of a later step."""
-        self.open()
+        grid = self.enterContext(Grid(nodes=2, segment_size=4 * MIB, start=False))
+        grid.start(0)  # Without the other participant, node 0 cannot commit by itself.
+        self.open(grid)
         session = txn.Session(self.connection)
-        self.assertEqual(txn.said(session.prepare(1, writes=[txn.write(OTHER + 56, bytes(8))])), "PREPARED")
+        self.assertEqual(txn.said(session.prepare(1, [(0, session.id(1)), (1, session.id(1))], writes=[txn.write(OTHER + 56, bytes(8))])), "PREPARED")
         with wire.Connection(self.grid.port(0)) as client:
             client.send("execute_steps", items={"steps": [self.step(DICT, "dict_add", key=b"n", integer=1), self.step(OTHER, "dict_add", key=b"n", integer=1)]})
             self.assertIsNone(self.get(DICT, b"n"))
