@@ -255,7 +255,7 @@ class Runner:
 
 
 async def main(mode: str, *configs: str) -> None:
-    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S) for config in configs]
+    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S) for config in configs]
     runner = Runner(grids)
     while line := await asyncio.to_thread(sys.stdin.readline):
         print(json.dumps(await runner.run(json.loads(line))), flush=True)
