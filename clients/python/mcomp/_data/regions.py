@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
 from ..config import NODES_MAX, Config
-from .calls import Call, Items, new_region_epoch, read
+from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
 from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
                      ResourceExhausted, Status)
@@ -37,6 +37,7 @@ PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictiona
 LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # a later part of a partitioned dictionary; the first is "dict/NAME"
 TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
 SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
+MAP_CELLS = 1024  # cells per request for the map of written pages
 ZEROS = bytes(SCAN_BYTES)
 
 
@@ -301,13 +302,34 @@ def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
     return True
 
 
+def _find_written(config: Config, begin: int, end: int) -> Steps[tuple[int, int]]:
+    """Returns the start and end of the next range that may have been written, which may be empty. All bytes from `begin` to its start are zero."""
+    if end - begin <= SCAN_BYTES:  # a single read will do
+        return begin, end
+    page, end = begin // PAGE_BYTES * PAGE_BYTES, min(end, (begin // config.segment_size + 1) * config.segment_size)
+    pages = -(-(end - page) // PAGE_BYTES)
+    cell = -(-pages // MAP_CELLS) * PAGE_BYTES
+    try:
+        written = [one.pages_written > 0 for one in (yield write_map(config, page, pages * PAGE_BYTES, cell, 0)).cells]
+    except Error as error:
+        if error.status not in (Status.PERMISSION_DENIED, Status.UNIMPLEMENTED):
+            raise
+        return begin, end
+    if True not in written:
+        return end, end
+    first = written.index(True)
+    return max(begin, page + first * cell), min(end, page + [*written, False].index(False, first) * cell)
+
+
 def find_used(config: Config, begin: int, end: int) -> Steps[int]:
-    """Returns the address of the first non-zero byte, or `end`."""
+    """Returns the address of the first non-zero byte, or `end`. Skips pages that were never written."""
     while begin < end:
-        data = yield read(config, begin, min(SCAN_BYTES, end - begin))
-        if data != ZEROS[:len(data)]:
-            return begin + len(data) - len(data.lstrip(b"\0"))
-        begin += len(data)
+        begin, until = yield from _find_written(config, begin, end)
+        while begin < until:
+            data = yield read(config, begin, min(SCAN_BYTES, until - begin))
+            if data != ZEROS[:len(data)]:
+                return begin + len(data) - len(data.lstrip(b"\0"))
+            begin += len(data)
     return end
 
 
@@ -642,6 +664,9 @@ async def run_async(steps: Steps[T], execute: Callable[[Call[Any], float], Await
                 seconds = max(0.0, end - time.monotonic())
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
+    except BaseException:
+        steps.close()  # now, since the traceback keeps it alive, and other calls may be waiting for it
+        raise
 
 
 def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
@@ -660,3 +685,6 @@ def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: fl
                 seconds = max(0.0, end - time.monotonic())
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
+    except BaseException:
+        steps.close()  # now, since the traceback keeps it alive, and other calls may be waiting for it
+        raise

@@ -98,7 +98,7 @@ class AsyncDictionary:
 
     async def count(self) -> int:
         """Return the number of entries, excluding expired ones."""
-        found: int = (await self._run(self._entries.open(True))).entries
+        found: int = (await self._run(self._entries.read_state())).entries
         return found
 
     async def clear(self) -> None:

@@ -65,7 +65,7 @@ class Dictionary(MutableMapping[Any, Any]):
 
     def __len__(self) -> int:
         """Return the number of entries, excluding expired ones."""
-        found: int = self._run(self._entries.open(True)).entries
+        found: int = self._run(self._entries.read_state()).entries
         return found
 
     def __bool__(self) -> bool:

@@ -53,7 +53,7 @@ class LogOps(Structure):
 
     def state(self) -> Steps[LogState]:
         """Returns the log's current state."""
-        found = yield from self.open(True)
+        found = yield from self.read_state()
         return LogState(found.first, found.next - 1, found.first_ms / 1000, found.used_bytes, found.room_bytes)
 
 

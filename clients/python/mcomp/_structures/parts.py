@@ -21,6 +21,7 @@ from .layout import Layout, PartLocation
 from .opening import Opener
 from .placement import LENGTH_MIN, grow_region, round_up
 from .requests import Message, explain_old_server, part_request
+from .single_flight import run_shared
 from .values import Codec, Serializer
 
 if TYPE_CHECKING:
@@ -144,15 +145,20 @@ class Structure:
         self.layout: Layout | None = None
         self.suspects: set[int] = set()  # the first hashes of the parts on which a request has failed since they were last opened
 
-    def open(self, count: bool = False) -> Steps[Any]:
-        """Opens the structure, creating it if needed, and returns its state."""
+    def read_state(self) -> Steps[Any]:
+        """Returns the structure's current state, with its contents counted."""
+        yield from self.get_layout()
+        suspects = set(self.suspects)
+        self.layout, state = yield from self._open(True, suspects)
+        self.suspects -= suspects
+        return state
+
+    def _open(self, count: bool, suspects: set[int]) -> Steps[tuple[Layout, Any]]:
+        """Opens the structure, creating it if needed, and returns its layout and state."""
         while True:
-            suspects = set(self.suspects)
             opened = yield from Opener(self, count, suspects).open()
             if opened is not None:
-                self.suspects -= suspects
-                self.layout, state = opened
-                return state
+                return opened
 
     def check_state(self, found: Any) -> Any:
         """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of structure."""
@@ -200,11 +206,14 @@ class Structure:
                 raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
 
     def get_layout(self) -> Steps[Layout]:
-        """Returns the cached layout, opening the structure if needed. Other threads and tasks may invalidate the cache at any time."""
+        """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal handles. Other threads and tasks
+        may invalidate the cache at any time."""
         layout = self.layout
-        while layout is None:
-            yield from self.open()
-            layout = self.layout
+        if layout is None:
+            suspects = set(self.suspects)
+            layout, _ = yield from run_shared(("open", self.grid, self.region, self.length, repr(self.options)), self._open(False, suspects))
+            self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
+            self.layout = layout
         return layout
 
     def forget(self, layout: Layout, part: PartLocation) -> None:
@@ -215,6 +224,10 @@ class Structure:
 
     def grow_part(self, layout: Layout, part: PartLocation) -> Steps[None]:
         """Grows a full part by half, unless it has changed meanwhile, and invalidates the cached layout."""
+        yield from run_shared(("grow", self.grid, part.info), self._grow(part))
+        self.forget(layout, part)
+
+    def _grow(self, part: PartLocation) -> Steps[None]:
         try:
             if part.info in (yield from regions.list_regions(self.grid.config)):
                 yield from grow_region(self.grid, part.info.name, round_up(part.length * 3 // 2), once=True)
@@ -223,4 +236,3 @@ class Structure:
                 if not isinstance(error, ResourceExhausted):
                     raise
                 raise ResourceExhausted(f"{self.name} is full, and its region {part.info.name} of {part.length} bytes cannot grow: {error}") from None
-        self.forget(layout, part)

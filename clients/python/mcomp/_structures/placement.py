@@ -12,6 +12,7 @@ from .._data.growth import refresh_nodes
 from .._data.regions import Directory, RegionInfo, Steps
 from ..errors import AlreadyExists, Error, FailedPrecondition, InvalidArgument, ResourceExhausted
 from .requests import REGION_GONE_ERRORS, explain_old_server, node_request, send_open
+from .single_flight import run_in_turn
 
 if TYPE_CHECKING:
     from .parts import Structure
@@ -72,7 +73,7 @@ def create_region(structure: Structure, name: str, number: int = 0, parent: Regi
         for length, alignment, expected in _list_choices(structure, directory, node):
             spec = regions.region_spec(config, name, length, None, None, alignment, node, None)
             try:
-                return (yield from regions.create(config, spec, node, False, parent)), expected
+                return (yield from run_in_turn(("create", id(structure.grid)), regions.create(config, spec, node, False, parent))), expected
             except AlreadyExists:
                 return (yield from regions.look_up(config, name)), 0
             except ResourceExhausted as error:

@@ -186,7 +186,7 @@ class QueueOps(Structure):
 
     def counts(self) -> Steps[JobCounts]:
         """Returns the number of jobs in each state."""
-        state = yield from self.open(True)
+        state = yield from self.read_state()
         return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
 
     def failed_page(self, limit: int, cursor: int | None) -> Steps[tuple[list[Any], int | None]]:
