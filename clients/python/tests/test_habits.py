@@ -101,6 +101,8 @@ class Habits(unittest.TestCase):
         self.grid.dict("pickled", serializer=json)["text"] = [1]
         self.assertEqual(raw["text"], "[1]")
         self.assertRaisesRegex(mcomp.FailedPrecondition, "serializer cannot load", entries.get, "text")
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "serializer cannot load", entries.pop, "text")
+        self.assertEqual((entries.pop("new", None), raw["text"]), (None, "[1]"))
         self.assertEqual(("text" in entries, entries.ttl("text"), entries.delete("text")), (True, None, True))
         self.assertRaisesRegex(TypeError, "dumps", self.grid.dict, "pickled", serializer="pickle")
 

@@ -228,9 +228,14 @@ class DictOps(Structure):
 
     def pop(self, key: Any, default: Any) -> Steps[Any]:
         """Removes the key and returns its value."""
-        found = yield from self._change("dict_remove", key, want_before=True)
-        if found.found:
-            return self.codec.decode(found.entry.value)
+        if self.codec.serializer is None:
+            found = yield from self._change("dict_remove", key, want_before=True)
+            if found.found:
+                return self.codec.decode(found.entry.value)
+        else:  # load it first, so that a value that cannot be loaded is not lost
+            while (entry := (yield from self.entry(key))) is not None:
+                if (yield from self.remove(key, entry.version)):
+                    return entry.value
         if default is MISSING:
             raise KeyNotFound(key)
         return default
