@@ -8,17 +8,20 @@ from __future__ import annotations
 import hashlib
 import logging
 import pickle
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.exceptions import ImproperlyConfigured
 from django.utils.functional import cached_property
 
-from . import Dictionary, Grid
+from . import Dictionary, FailedPrecondition, Grid, InvalidArgument
+from ._structures.parts import SECONDS_MAX
 
 __all__ = ["GridCache"]
 _KEY_BYTES_MAX, _VALUE_BYTES_MAX = 1024, 1 << 20
+_CULL_OPTIONS = ("MAX_ENTRIES", "CULL_FREQUENCY")  # ignored, since the cache is limited in bytes
 _dictionaries: dict[str, Dictionary] = {}  # by settings. Django creates a backend for each thread or request, and they share connections
 
 
@@ -43,9 +46,14 @@ class GridCache(BaseCache):  # type: ignore[misc]
     BaseCache applies TIMEOUT, KEY_PREFIX, KEY_FUNCTION and VERSION. There is no MAX_ENTRIES: the option ``size`` limits the cache in bytes.
     """
 
-    def __init__(self, location: str, params: dict[str, Any]) -> None:
+    def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        self._location, self._options = location, params.get("OPTIONS", {})
+        if isinstance(location, (list, tuple)):
+            if len(location) > 1:
+                raise ImproperlyConfigured(f"LOCATION has {len(location)} entries: list the nodes in one string, such as mcomp://HOST:PORT,HOST:PORT")
+            location = "".join(location)
+        self._location: Any = location
+        self._options = {name: value for name, value in params.get("OPTIONS", {}).items() if name not in _CULL_OPTIONS}
 
     @cached_property  # type: ignore[misc]
     def _entries(self) -> Dictionary:
@@ -65,10 +73,21 @@ class GridCache(BaseCache):  # type: ignore[misc]
         logging.getLogger("mcomp").warning("%r is not cached: its value has %d bytes, and the limit is 1 MiB", key, len(stored))
         return False
 
+    def _put(self, key: str, stored: int | bytes, expire: float | None, if_absent: bool = False) -> bool:
+        """Returns false if the key exists and `if_absent` is set, or if the value is too long for a cache that may evict."""
+        try:
+            return self._fits(key, stored) and bool(self._entries.put(key, stored, expire=expire, if_absent=if_absent))
+        except FailedPrecondition as error:  # only the node knows the limit of a small cache
+            if isinstance(stored, int) or not self._options.get("evict", True):
+                raise
+            self._entries.get(key)  # raises the error again if the cache itself is unusable
+            logging.getLogger("mcomp").warning("%r is not cached: %s", key, error)
+            return False
+
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
         """Return the seconds until an entry expires: 0 if it must not be stored, and None if it never expires."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is None else max(0.0, float(seconds))
+        return None if seconds is None or float(seconds) > SECONDS_MAX else max(0.0, float(seconds))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         stored = self._entries.get(self._key(key, version))
@@ -79,24 +98,31 @@ class GridCache(BaseCache):  # type: ignore[misc]
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
-        if expire != 0 and self._fits(key, stored):
-            self._entries.put(key, stored, expire=expire)
-        else:
+        if expire == 0 or not self._put(key, stored, expire):
             self._entries.delete(key)
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
         if expire == 0:
             return key not in self._entries
-        return self._fits(key, stored) and bool(self._entries.put(key, stored, expire=expire, if_absent=True))
+        return self._put(key, stored, expire, if_absent=True)
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         key, expire = self._key(key, version), self.get_backend_timeout(timeout)
         return bool(self._entries.delete(key)) if expire == 0 else self._entries.renew(key, expire) is not None
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
+        def add(stored: Any) -> int | bytes:
+            if stored is None:
+                raise KeyError(key)
+            return _dump(_load(stored) + delta)
+
+        name = self._key(key, version)
         try:
-            return self._entries.add(self._key(key, version), delta, if_present=True)
+            try:
+                return self._entries.add(name, delta, if_present=True)
+            except (TypeError, InvalidArgument):  # the server adds only 64-bit integers, and has changed nothing
+                return _load(self._entries.modify(name, add))
         except KeyError:
             raise ValueError(f"Key '{key}' not found") from None
 
@@ -111,8 +137,14 @@ class GridCache(BaseCache):  # type: ignore[misc]
         expire, items = self.get_backend_timeout(timeout), {key: _dump(value) for key, value in data.items()}
         failed = [key for key, stored in items.items() if not self._fits(key, stored)]
         self.delete_many(items if expire == 0 else failed, version)
-        if expire != 0:
-            self._entries.put_many([(self._key(key, version), stored) for key, stored in items.items() if key not in failed], expire=expire)
+        if expire == 0:
+            return failed
+        names = {key: self._key(key, version) for key in items if key not in failed}
+        try:
+            self._entries.put_many([(name, items[key]) for key, name in names.items()], expire=expire)
+        except FailedPrecondition:  # find the values that are too long for a small cache
+            failed += [key for key, name in names.items() if not self._put(name, items[key], expire)]
+            self.delete_many(failed, version)
         return failed
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:

@@ -13,6 +13,7 @@ from unittest import mock
 import django
 from django.conf import settings
 from django.core.cache import CacheKeyWarning, cache, caches
+from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
@@ -97,6 +98,32 @@ class OwnTests(SimpleTestCase):
             self.assertEqual(cache.set_many({"b": large, "c": 3}), ["b"])
         self.assertEqual(cache.get_many("abc"), {"c": 3})
         self.assertRaises(mcomp.InvalidArgument, caches["durable"].set, "a", large)
+
+    def test_value_too_long_for_a_small_cache(self):
+        small, large = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "name": "small", "size": "1MiB"}}), b"x" * 900000
+        small.set_many({"a": 1, "b": 2, "kept": 0})
+        with self.assertLogs("mcomp", "WARNING"):
+            small.set("a", large)
+            self.assertEqual((small.add("new", large), small.add("kept", large)), (False, False))
+            self.assertEqual(small.set_many({"b": large, "c": 3}), ["b"])
+        self.assertEqual(small.get_many(["a", "b", "c", "new", "kept"]), {"c": 3, "kept": 0})
+        caches["durable"].get("a")
+        mismatched = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "name": "durable"}})
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "no cache", mismatched.add, "a", "text")
+
+    def test_settings_of_other_backends(self):
+        other = GridCache([sys.argv[1]], {"OPTIONS": {"timeout": PATIENCE_S, "MAX_ENTRIES": 5, "CULL_FREQUENCY": 2}})
+        other.set("key", 1, timeout=10 ** 10)
+        self.assertEqual(cache.get("key"), 1)
+        self.assertRaises(ImproperlyConfigured, GridCache, ["mcomp://127.0.0.1:1", "mcomp://127.0.0.1:2"], {})
+
+    def test_incr_of_other_numbers(self):
+        for value, delta in (0.5, 1), (1, 0.5), (1 << 70, 1), ((1 << 63) - 1, 1), (1, 1 << 70):
+            cache.set("number", value)
+            self.assertEqual((cache.incr("number", delta), cache.get("number")), (value + delta,) * 2)
+        cache.set("text", "a")
+        self.assertRaises(TypeError, cache.incr, "text")
+        self.assertRaises(ValueError, cache.incr, "missing", 1 << 70)
 
 
 if __name__ == "__main__":
