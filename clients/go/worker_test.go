@@ -108,6 +108,7 @@ func testIdleWorker(t *testing.T, own *Grid, high, low *Queue) {
 	if takes.Load() > int32(10*len(queues)) {
 		t.Errorf("the worker polls: %d takes", takes.Load())
 	}
+	until(func() bool { return waits.Load() == 2 }) // or a take in flight could get a job of the next test
 	own.Close()
 	<-jobs
 	if err := stop(); !errors.Is(err, Cancelled) {

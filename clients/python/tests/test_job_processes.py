@@ -276,7 +276,6 @@ class Workers(unittest.TestCase):
             readers = [pool.submit(read), pool.submit(asyncio.run, read_async())]
             has_job.wait()
             self.real.kill()
-            logs.output.clear()
             is_down.set()
             subjects = [f"{prefix}{name}:" for prefix in ("", "async-") for name in ("idle", "busy", "events")]
             wait_until(lambda: any(one.done() for one in workers + readers) or all(f"/{one}" in str(logs.output) for one in subjects))

@@ -146,7 +146,8 @@ class Queues(unittest.TestCase):
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
-        program = f"import mcomp; job = mcomp.Grid({str(self.real.config)!r}, timeout={PATIENCE_S}).jobs('mails', lease=3600).take(); print(job.data)"
+        options = {"config": str(self.real.config), "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}  # the latter limits the return at exit
+        program = f"import mcomp; job = mcomp.Grid(**{options}).jobs('mails', lease=3600).take(); print(job.data)"
         done = subprocess.run([sys.executable, "-c", program], env={**os.environ, "PYTHONPATH": str(support.PACKAGE)}, capture_output=True, text=True,
                               check=True)
         self.assertEqual((done.stdout, done.stderr), ("x\n", ""))

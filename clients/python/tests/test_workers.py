@@ -345,7 +345,7 @@ class Signals(Base):
     def test_a_signal_stops_all_threads_and_has_its_default_effect_afterwards(self):
         process = self.start("""
             grid, has_job = mcomp.Grid(**OPTIONS), threading.Semaphore(0)
-            thread = threading.Thread(target=worker(grid).run, args=(lambda _: (has_job.release(), say("running"), sys.stdin.readline()),))
+            thread = threading.Thread(target=worker(grid).run, args=(lambda _: (say("running"), has_job.release(), sys.stdin.readline()),))
             thread.start()
             has_job.acquire()
             grid.jobs("low").put("x")
