@@ -142,10 +142,10 @@ class Dictionaries(unittest.TestCase):
         self.open(nodes=1, migration="off")
         one, cache = self.grid.dict("one", MIB), self.grid.cache("cache", MIB)
         cache["first"] = "x" * 1000
-        for number in range(1500):
+        for number in range(3000):  # enough to overflow every block, for any hash values
             cache[str(number)] = "x" * 1000
         self.assertNotIn("first", cache)
-        self.assertIn("1499", cache)
+        self.assertIn("2999", cache)
         self.grid.drop_region("dict/cache")  # the cache's region may block the dictionary's growth
         for number in range(2500):
             one[str(number)] = "x" * 1000

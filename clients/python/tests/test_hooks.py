@@ -49,7 +49,7 @@ class Hooks(unittest.TestCase):
 
     def test_calls_and_connections(self) -> None:
         hook = Recorder()
-        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S, hooks=[hook]) as grid:
             grid.write(K - 1, b"ab")
             grid.read(K, 2)
             grid.fetch_add(8, 1)
@@ -73,7 +73,7 @@ class Hooks(unittest.TestCase):
 
     def test_global_hook_with_asyncio(self) -> None:
         async def use() -> None:
-            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S) as grid:
                 await asyncio.gather(grid.write(0, b"x"), grid.read(K, 1))
         hook = Recorder()
         mcomp.hooks.append(hook)

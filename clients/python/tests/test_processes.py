@@ -156,15 +156,15 @@ class Handles(unittest.TestCase):
 
     def test_a_fork_in_a_signal_handler(self):
         """The child returns into the parent's call, and must not touch that call's state."""
-        children = []
+        children, is_first = [], iter([True])
 
         def fork(*_):
-            children.append(os.fork())
+            if next(is_first, False):
+                children.append(os.fork())
 
         def disturb():
             wait_until(lambda: any(session.op is not None and session.engine.steady for session in self.grid._sessions))  # the call is waiting for its response
-            os.kill(os.getpid(), signal.SIGUSR1)
-            wait_until(lambda: children)
+            wait_until(lambda: children or os.kill(os.getpid(), signal.SIGUSR1))  # a signal that comes just before the poll does not end it
             self.real.servers[0].kill(signal.SIGCONT)
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, fork))
         self.grid.fetch_add(0, 0)
