@@ -129,16 +129,19 @@ class Tasks(unittest.TestCase):
         self.assertEqual((self.squares(), self.grid.mcomp("jobs", "status", "squares").stdout), (total, b"0 waiting, 0 delayed, 0 taken, 0 failed\n"))
 
     def test_elect_a_leader(self):
-        counted, candidates = [], [self.start(program, name) for name, program in enumerate(self.programs("leader"))]
+        candidates = [self.start(program, name) for name, program in enumerate(self.programs("leader"))]
+        possible_counts = [0]
         while candidates:
-            wait_until(lambda: self.number("count") > len(counted), what="a leader")  # noqa: B023
             ready, _, _ = select.select([candidate.stdout for candidate in candidates], [], [], PATIENCE_S)
             leader = next(candidate for candidate in candidates if candidate.stdout is ready[0])
             candidates.remove(leader)
+            first_line = leader.stdout.readline()
             leader.kill()
-            counted += [int(line.split()[1]) for line in leader.communicate(timeout=PATIENCE_S)[0].splitlines()]
-            counted += [self.number("count")] if self.number("count") > counted[-1] else []  # killed after counting but before printing its line
-        self.assertEqual(counted, list(range(1, len(counted) + 1)))
+            counted = [int(line.split()[1]) for line in [first_line, *leader.stdout] if line.endswith("\n")]
+            self.assertIn(counted[0] - 1, possible_counts)
+            self.assertEqual(counted, list(range(counted[0], counted[-1] + 1)))
+            possible_counts = [counted[-1], counted[-1] + 1]  # It may have been killed after counting but before printing its line.
+        self.assertIn(self.number("count"), possible_counts)
 
     def answers(self, port):
         with contextlib.suppress(ConnectionError):
