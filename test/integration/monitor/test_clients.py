@@ -86,12 +86,12 @@ class Unsecured(unittest.TestCase):
     def test_more_connections_than_fit_one_response(self) -> None:
         raw = [self.connect(program=f"p{i}") for i in range(300)]
         found = [client["program"] for client in clients(self.grid, "--node", "0")]
-        self.assertEqual({f"p{i}" for i in range(len(raw))} - set(found), set())
-        self.assertEqual(len(found), len(set(found)))
+        ours = [name for name in found if re.fullmatch(r"p\d+", name or "")]  # The command and node 1 may each have several connections.
+        self.assertCountEqual(ours, [f"p{i}" for i in range(len(raw))])
 
     def test_the_busiest_program_is_first(self) -> None:
         self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # at first, this client has transferred more bytes than the benchmark
-        bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--seconds", "3600"]
+        bench = [program("mcomp"), "--config", self.grid.config, "--timeout", PATIENCE, "bench", "--op", "write", "--seconds", "3600"]
         with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as busy:
             try:
                 wait_until(lambda: clients(self.grid)[0]["process_id"] == busy.pid and clients(self.grid)[0]["rate"]["written_bytes"] > 0)
@@ -214,13 +214,12 @@ class Secured(unittest.TestCase):
 
     def test_administrator_finds_and_disconnects_the_busiest_user(self) -> None:
         connections = self.start_heavy_load("ana")
-        bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--size", "256KiB", "--address", "512KiB", "--span", "512KiB",
-                 "--seconds", "3600"]  # outside the watched range
+        bench = [program("mcomp"), "--config", self.grid.config, "--timeout", PATIENCE, "bench", "--op", "write", "--size", "256KiB", "--address", "512KiB",
+                 "--span", "512KiB", "--seconds", "3600"]  # outside the watched range
         with subprocess.Popen(bench, env=self.certificates["ana"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as busy:
             try:
                 bo, root = self.connect("bo"), self.certificates["root"]
-                wait_until(lambda: clients(self.grid, environment=root)[0]["rate"]["written_bytes"] > 0)
-                listed = clients(self.grid, environment=root)
+                listed = wait_until(lambda: (found := clients(self.grid, environment=root))[0]["rate"]["written_bytes"] > 0 and found)
                 self.assertEqual((listed[0]["user"], listed[0]["process_id"]), ("user ana", busy.pid))
                 self.assertGreaterEqual(sum(client["user"] == "user ana" for client in listed), 21)
                 wait_until(lambda: any(client["requests"] >= 200 for client in clients(self.grid, environment=root)))

@@ -189,7 +189,9 @@ class Snapshots(Scraped):
     snapd = True
 
     def value(self, name):
-        return self.samples().get((f"mcomp_snapshot_{name}", None))
+        """Waits for a scrape in which the snapshot process responded in time, and returns the metric's value or None."""
+        found = wait_until(lambda: (now := self.samples())["mcomp_snapshot_process_up", None] and now, what="a response of the snapshot process")
+        return found.get((f"mcomp_snapshot_{name}", None))
 
     def test_the_last_snapshot(self):
         self.assertEqual((self.value("process_up"), self.value("leads"), self.value("rounds_total")), (1, 1, 0))
@@ -204,7 +206,7 @@ class Snapshots(Scraped):
         self.assertEqual(self.value("rounds_total"), 1)
         # What is known of the last one outlives the process, and so does the server's way to it.
         self.grid.kill_snapd(0)
-        wait_until(lambda: self.value("process_up") == 0, what="the end of the process")
+        wait_until(lambda: self.samples()["mcomp_snapshot_process_up", None] == 0, what="the end of the process")
         self.grid.start_snapd(0)
         wait_until(lambda: self.value("last_bytes") == os.path.getsize(path), what="its metrics from a new process")
         self.assertEqual(self.value("rounds_total"), 0)
@@ -230,8 +232,11 @@ class Snapshots(Scraped):
     def test_all_that_pages_and_rules_name_is_there(self):
         self.grid.mcomp("write", 100, stdin=b"x")
         self.assertEqual(take(self.grid)["status"], "OK")
-        wait_until(lambda: self.value("last_bytes"), what="metrics of a snapshot")
-        there = {name for name, _ in self.samples()}
+
+        def complete_names():
+            found = self.samples()
+            return found["mcomp_snapshot_process_up", None] and found.get(("mcomp_snapshot_last_bytes", None)) and {name for name, _ in found}
+        there = wait_until(complete_names, what="metrics of a snapshot")
         there |= {name.removesuffix("_bucket") for name in there}
         for path in ("prometheus/alerts.yaml", "grafana/mcomp.json", "reference/metrics.md"):
             with open(os.path.join(DOCS, path), encoding="utf-8") as file:

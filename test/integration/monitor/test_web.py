@@ -23,6 +23,11 @@ from lib.web import Web
 PAGE, NEVER, UNKNOWN = 4096, 254, 255
 
 
+def read_bytes(web: Web, **query: str) -> bytes:
+    """Requests pages until the first one is available. The page's server gives a node only a second to respond."""
+    return wait_until(lambda: (found := web.get("bytes", **query))[0] and found, what="the bytes")
+
+
 class AccessControl(unittest.TestCase):
     def test_requests_need_the_token_and_a_local_host(self):
         with Grid() as grid, Web(grid) as web:
@@ -91,7 +96,7 @@ class AccessControl(unittest.TestCase):
                 shades = wait_until(lambda: (found := web.get("map", cell=PAGE, by="time", tiles="0:0-3"))[0] == NEVER and found, what="the map")
                 self.assertLess(shades[255], NEVER)
                 self.assertEqual(set(shades[256:]), {UNKNOWN})
-                pages = wait_until(lambda: (found := web.get("bytes", pages="255-256"))[0] and found, what="the bytes")
+                pages = read_bytes(web, pages="255-256")
                 self.assertEqual((pages[1:5], pages[1 + PAGE]), (b"mine", 0))
                 self.assertIn("monitor = true", web.ask("/api/clients")[2]["X-Mcomp-Warning"])
                 web.json("seconds")
@@ -106,7 +111,7 @@ class AccessControl(unittest.TestCase):
             grid.mcomp("dict", "put", "sessions", "ana", "behind")
             name = web.json("snapshots")[0]["file"]
             self.assertEqual(json.loads(web.get("dict", name="sessions", at=name))["value"], "before")
-            self.assertEqual(web.get("bytes", pages="0", at=name)[0], 1)
+            self.assertEqual(read_bytes(web, pages="0", at=name)[0], 1)
             (own,) = os.listdir(directory)
             self.assertEqual(stat.S_IMODE(os.stat(f"{directory}/{own}").st_mode), 0o700)
             sockets = [path for path in os.listdir(f"{directory}/{own}") if stat.S_ISSOCK(os.stat(f"{directory}/{own}/{path}").st_mode)]
@@ -154,16 +159,15 @@ class Api(unittest.TestCase):
 
             def shades(by="time"):
                 return web.get("map", cell=PAGE, by=by, tiles="0:0-1,1:0")
-            found = wait_until(lambda: shades() if shades()[5] != NEVER else None, what="the write in the map")
+            found = wait_until(lambda: (now := shades())[5] != NEVER and UNKNOWN not in now and now, what="the write in the map")
             self.assertEqual(len(found), 3 * 256)
             self.assertGreater(found[5], 180)  # written just now
             self.assertEqual(set(found[6:256]), {NEVER})
             wait_until(lambda: grid.mcomp("write", str(5 * PAGE), "--text", "again") and shades("writes")[5] != NEVER, what="a rate")
             grid.kill(1)
-            wait_until(lambda: set(shades()[512:]) == {UNKNOWN}, what="a node that is away")
-            self.assertNotIn(UNKNOWN, shades()[:512])
-            self.assertEqual(web.get("bytes", pages="5,512")[0], 1)
-            self.assertEqual(web.get("bytes", pages="5,512")[1 + PAGE], 0)
+            wait_until(lambda: set((now := shades())[512:]) == {UNKNOWN} and UNKNOWN not in now[:512], what="only node 1 to be unknown")
+            pages = read_bytes(web, pages="5,512")
+            self.assertEqual((pages[0], pages[1 + PAGE]), (1, 0))
             grid.restart(1)
             wait_until(lambda: UNKNOWN not in shades(), what="the node again")
 
@@ -278,8 +282,8 @@ class Api(unittest.TestCase):
             name = wait_until(lambda: web.json("snapshots"), what="the snapshot")[0]["file"]
             grid.mcomp("write", "4096", "--text", "behind")
             grid.mcomp("region", "create", "new", "64KiB")
-            self.assertEqual(web.get("bytes", pages="1")[1:7], b"behind")
-            self.assertEqual(web.get("bytes", pages="1", at=name)[1:7], b"before")
+            self.assertEqual(read_bytes(web, pages="1")[1:7], b"behind")
+            self.assertEqual(read_bytes(web, pages="1", at=name)[1:7], b"before")
             self.assertEqual([region["name"] for region in web.json("regions", at=name)["regions"]], ["old"])
             status, body, _ = web.ask("/api/regions?at=" + re.sub("000001", "000009", name))
             self.assertEqual(status, 503, body)
@@ -393,9 +397,13 @@ class Api(unittest.TestCase):
 
     def test_samples_arrive_one_second_at_a_time(self):
         with Grid() as grid, Web(grid) as web:
-            first = web.json("seconds")
-            later = web.json("seconds", **{"from": first["next"]})
-            self.assertEqual((later["problem"], len(later["seconds"])), ("", 1))
+            def poll_twice():
+                """The second response has more samples if this process was held up in between."""
+                first = web.json("seconds")
+                later = web.json("seconds", **{"from": first["next"]})
+                return first["seconds"] and len(later["seconds"]) == 1 and (first, later)
+            first, later = wait_until(poll_twice, what="a single sample")
+            self.assertEqual(later["problem"], "")
             self.assertGreater(int(later["seconds"][0]["time_ns_str"]), int(first["seconds"][-1]["time_ns_str"]))
 
 
