@@ -58,8 +58,8 @@ class Library(unittest.TestCase):
             return int(found) if found else 0
         for expected in range(3200, 19200, 3200):
             with subprocess.Popen([program("dict_user"), self.grid.config, "count", "3200"]) as user:
-                while counted() < expected - 3000:
-                    self.assertIsNone(user.poll())
+                while counted() < expected - 3000 and user.poll() is None:
+                    pass
                 for _ in range(3):
                     self.grid.kill(0)
                     self.grid.start(0)

@@ -685,11 +685,11 @@ class Exhausted(Lonely):
         sessions = [self.session] + [Session(self.node) for _ in range(most - 1)]
         answer = self.node.call("open_session", client=os.urandom(16))
         self.assertEqual(answer["status"], "RESOURCE_EXHAUSTED", answer)
-        again = Session(self.node, sessions[5].client)  # but who has one keeps it
-        self.assertEqual(again.generation, sessions[5].generation)
-        self.assertEqual(sessions[7].close()["status"], "OK")
+        again = Session(self.node, sessions[-1].client)  # a client keeps its session; the oldest may have been idle long enough to be collected now
+        self.assertEqual(again.generation, sessions[-1].generation)
+        self.assertEqual(sessions[-2].close()["status"], "OK")
         self.check(Session(self.node).execute(1, adds=[add(0, 1)]), "COMMITTED")
-        self.check(sessions[7].execute(1, adds=[add(0, 1)]), "NO_SESSION TOLD")
+        self.check(sessions[-2].execute(1, adds=[add(0, 1)]), "NO_SESSION TOLD")
 
     def test_one_client_more_than_there_are_sessions(self):
         """The library waits until the node gives back the session of somebody who is silent."""
