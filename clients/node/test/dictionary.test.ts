@@ -153,8 +153,8 @@ describe("dictionaries", () => {
             for (let i = from; i < to; i += 50)
                 await Promise.all(Array.from({length: 50}, (_, n) => into.set(String(i + n), data, options)));
         };
-        await fill(cache, 0, 1500);
-        assert.deepEqual([await cache.has("0", options), await cache.has("1499", options)], [false, true]);
+        await fill(cache, 0, 3000); // enough to overflow every block, for any hash values
+        assert.deepEqual([await cache.has("0", options), await cache.has("2999", options)], [false, true]);
         await grid.dropRegion("dict/cache", options);
         await fill(dict, 0, 3000);
         assert.equal(await dict.count(options), 3000);

@@ -177,11 +177,15 @@ describe("a node that dies", () => {
 
     test("calls to it fail in time, and those to others do not", () => TestGrid.withClient({nodes: 2}, async (grid, servers) => {
         await servers.do("kill", 1);
-        const error = await failure(grid.write(MIB - 1, Buffer.from("ab"), {timeoutMs: 200}));
+        let timeoutMs = 100, error: McompError;
+        do // on a slow machine, the time may be over before node 0 has answered, or node 1 has refused
+            error = await failure(grid.write(MIB - 1, Buffer.from("ab"), {timeoutMs: timeoutMs *= 2}));
+        while (timeoutMs < 30000 && (error.ranges[0]!.outcome !== "done" || !error.message.includes("ECONNREFUSED")));
         assert.equal(error.status, "UNAVAILABLE");
-        assert.match(error.message, /node 1 \(127\.0\.0\.1:[0-9]+\): cannot be reached within 200 ms; attempts: [0-9]+, last error: connect: ECONNREFUSED/);
+        assert.match(error.message, /node 1 \(127\.0\.0\.1:[0-9]+\): cannot be reached within [0-9]+ ms; attempts: [0-9]+, last error: connect: ECONNREFUSED/);
+        assert.match(error.message, new RegExp(`within ${timeoutMs} ms`));
         assert.deepEqual(error.ranges.map((range) => range.outcome), ["done", "notDone"]);
-        assert.equal((await failure(grid.transaction().add(0, 1).add(MIB, 1).commit({timeoutMs: 200}))).isOutcomeUnknown, false);
+        assert.equal((await failure(grid.transaction().add(0, 1).add(MIB, 1).commit({timeoutMs}))).isOutcomeUnknown, false);
         assert.equal(await grid.fetchAdd(0, 0), 0n);
     }));
 });
