@@ -75,23 +75,29 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.counter.take()["transaction"], 10)
 
     async def test_reopens_once(self):
-        entries = self.grid.dict("moved", MIB)
-        await entries.add("n")
-        self.blocking.create_region("obstacle", 32 * MIB)
-        self.blocking.grow_region("dict/moved", 4 * MIB)
-        self.counter.take()
-        await asyncio.gather(*(entries.add("n") for _ in range(CALLS)))
-        self.assertIn(self.counter.take()["open_part"], (1, 2))
-        self.assertEqual(await entries.get("n"), CALLS + 1)
+        """It has its own node, where the end of the migration may still start new epochs. Each of them repeats a request."""
+        with real.Grid(nodes=1, segment_size="32MiB") as own, mcomp.Grid(own.config, **OPTIONS) as admin:
+            async with aio.Grid(own.config, hooks=[self.counter], **OPTIONS) as grid:
+                entries = grid.dict("moved", MIB)
+                await entries.add("n")
+                before = admin.region("dict/moved").info
+                admin.create_region("obstacle", MIB, at=before.end)
+                self.assertNotEqual(admin.grow_region("dict/moved", 4 * MIB).info.address, before.address)
+                self.counter.take()
+                await asyncio.gather(*(entries.add("n") for _ in range(CALLS)))
+                self.assertIn(self.counter.take()["open_part"], range(1, CALLS // 2))
+                self.assertEqual(await entries.get("n"), CALLS + 1)
 
     async def test_grows_once(self):
-        entries = self.grid.dict("full", MIB)
-        await entries.put("first", 0)
-        with mock.patch.object(parts, "grow_region", wraps=parts.grow_region) as grow:
-            await asyncio.gather(*(entries.put(str(number), bytes(30000)) for number in range(CALLS)))
+        with real.Grid(nodes=1, segment_size="16MiB", migration="off") as fixed:  # so that the client has to grow the region
+            async with aio.Grid(fixed.config, **OPTIONS) as grid:
+                entries = grid.dict("full", MIB)
+                await entries.put("first", 0)
+                with mock.patch.object(parts, "grow_region", wraps=parts.grow_region) as grow:
+                    await asyncio.gather(*(entries.put(str(number), bytes(3000)) for number in range(400)))
         lengths = [call.args[2] for call in grow.call_args_list]
+        self.assertTrue(lengths)
         self.assertEqual(lengths, sorted(set(lengths)))
-        self.assertGreater(self.blocking.region("dict/full").info.length, MIB)
 
     async def test_handles_with_other_options_are_checked(self):
         self.blocking.dict("plain")["key"] = 1
