@@ -8,7 +8,7 @@ import math
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-import support  # noqa: F401  finds the others  # pylint: disable=unused-import
+import support
 from lib import grid as real
 from lib.waiting import PATIENCE_S
 
@@ -94,8 +94,11 @@ class Regions(unittest.TestCase):
     def test_waiting_for_bytes(self) -> None:
         jobs = self.grid.create_region("jobs", 100)
         jobs.wait(8, 0)
-        with self.assertRaisesRegex(mcomp.TimedOut, "from byte 8 of region jobs on are not the expected ones yet"):
-            jobs.wait(8, 1, timeout=0.1)
+
+        def time_out(timeout: float) -> None:  # the node's response must arrive before the timeout
+            with self.assertRaisesRegex(mcomp.TimedOut, "from byte 8 of region jobs on are not the expected ones yet"):
+                jobs.wait(8, 1, timeout=timeout)
+        support.patiently(time_out)
         with ThreadPoolExecutor() as pool:
             waiting = pool.submit(jobs.wait, 8, b"done", timeout=math.inf)
             self.assertEqual(jobs.fetch_add(8, 1), 0)

@@ -12,6 +12,8 @@ from lib import grid as real
 import mcomp
 from lib.waiting import PATIENCE_S
 
+OPTIONS = {"timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}  # an attempt that times out is repeated over TCP
+
 
 def forward(source, to):
     """Copies from one socket to the other until end of file."""
@@ -60,7 +62,7 @@ class UnixSockets(unittest.TestCase):
         self.enterContext(mock.patch.dict(os.environ, {"MCOMP_UNIX": "", "MCOMP_LOCAL": ""}))
 
     def test_used_by_default(self):
-        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+        with mcomp.Grid(self.real.config, **OPTIONS) as grid:
             self.assertTrue(uses_unix_socket(grid))
             self.real.kill()
             self.real.restart()
@@ -68,11 +70,11 @@ class UnixSockets(unittest.TestCase):
 
     def test_disabled_by_environment(self):
         for name in ("MCOMP_UNIX", "MCOMP_LOCAL"):
-            with mock.patch.dict(os.environ, {name: "no"}), mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            with mock.patch.dict(os.environ, {name: "no"}), mcomp.Grid(self.real.config, **OPTIONS) as grid:
                 self.assertFalse(uses_unix_socket(grid))
 
     def test_not_used_behind_a_proxy(self):
         config = mcomp.Config.load(self.real.config)
         proxy = Proxy(config.addresses[0].port)
-        with proxy.listener, mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), timeout=PATIENCE_S) as grid:
+        with proxy.listener, mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), **OPTIONS) as grid:
             self.assertFalse(uses_unix_socket(grid))
