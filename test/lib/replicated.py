@@ -148,6 +148,10 @@ class ReplicatedGrid(Grid):
         for node in range(self.nodes):
             self.primary(node)
 
+    def count_takeovers(self) -> int:
+        """Returns how often a process has begun to serve without a backup. Besides a start or a kill, a stall of the primary causes that."""
+        return sum("op=serve" in line and ", alone" in line for process in self.past for line in process.log().splitlines())
+
     def memory(self, node: int, side: int) -> str:
         return f"{SHARED_MEMORY}/mcomp.{self.name}.{node}{'.second' if side == SECOND else ''}"
 

@@ -406,6 +406,7 @@ class TwoCopies(unittest.TestCase):
             self.assertEqual({grid.status(*process)["node_count"] for process in grid.all_processes()}, {5})
             for node in added:
                 write(grid, node, f"node {node}")
+            grid.wait_for_two_copies()
             grid.cut_power(3)
             self.assertEqual(grid.mcomp("read", 3 * K, 6, "--raw").stdout, b"node 3")
             self.assertEqual(take_snapshot(grid)["nodes"], 5)
@@ -429,6 +430,7 @@ class TwoCopies(unittest.TestCase):
             grid.start_machines(0, 1, 2, 3)
             grid.wait_for_two_copies()
             write(grid, 3, "added")
+            grid.wait_for_two_copies()
             grid.cut_power(0, 1, 2, 3)
             grid.lose_disk(3)
             grid.start_machines(0, 1, 2, 3)

@@ -155,6 +155,7 @@ class OpenRegions(unittest.TestCase):
             self.open_and_watch(grid, "prices")
             self.assert_usable()
             for node in range(2):
+                grid.wait_for_copies(node)
                 grid.kill(node)
                 wait_until(lambda node=node: grid.serves(node, second=True), what="the second process to take over")
                 self.assert_usable()
@@ -190,6 +191,7 @@ class OpenRegions(unittest.TestCase):
             grid.wait_for_copies()
             self.assert_usable()
             for node in range(2):
+                grid.wait_for_copies(node)
                 grid.kill(node)
                 wait_until(lambda node=node: grid.serves(node, second=True), what="the second process to take over")
                 super(Pairs, grid).start(node)

@@ -78,6 +78,7 @@ class LostCopies(unittest.TestCase):
     def test_one_lost_copy_is_resynced(self) -> None:
         with ReplicatedGrid(segment_size=K) as grid:
             expected = self.fill(grid, b"kept")
+            grid.wait_for_two_copies()
             for node, side in itertools.product((0, 1), (HOME, SECOND)):
                 start = len(grid.past)
                 lose_memory(grid, (node, side))

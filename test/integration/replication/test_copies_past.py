@@ -35,6 +35,16 @@ def write_and_wait_for_mark(grid: DurableGrid, text: str) -> int:
     return wait_until(find_time, what=f"a mark after '{text}'")
 
 
+def write_as_home_process(grid: DurableGrid, text: str) -> int:
+    """Like write_and_wait_for_mark(), but repeats until node 0 has had its home process as primary all the while, and has a backup."""
+    def attempt() -> int:
+        wait_until(lambda: grid.primary(0) == HOME)
+        epochs = grid.processes[0, HOME].log().count("op=serve")
+        time_ns = write_and_wait_for_mark(grid, text)
+        return time_ns if grid.primary(0) == HOME and grid.processes[0, HOME].log().count("op=serve") == epochs else 0
+    return wait_until(attempt, what="a mark in the journal of the home process")
+
+
 class SkewedGrid(DurableGrid):
     """Machine 1, which has the second process of node 0, has its own clock."""
 
@@ -49,7 +59,7 @@ class SkewedGrid(DurableGrid):
 class Past(unittest.TestCase):
     def test_moments_before_and_after_takeovers(self) -> None:
         with DurableGrid(snapd=True) as grid:
-            moments = {"first": write_and_wait_for_mark(grid, "first")}
+            moments = {"first": write_as_home_process(grid, "first")}
             grid.kill_process(0, HOME)
             moments["other"] = write_and_wait_for_mark(grid, "other")
             self.assertEqual(read_at(grid, moments["first"], MIB - 5, 10)[0], b"firstfirst", "the home process's journal was not asked")

@@ -34,14 +34,15 @@ class Snapshots(unittest.TestCase):
                 grid.mcomp("write", node * K, stdin=b"first")
             names = [os.path.basename(take_snapshot(grid))]
             for node in range(grid.nodes):  # fail over every node, the leader's first
+                grid.wait_for_two_copies()
                 grid.kill_process(node, HOME)
                 wait_until(lambda: grid.status(node, SECOND).get("copy_role") == 2, what="the second process")  # pylint: disable=cell-var-from-loop
                 grid.mcomp("write", node * K, stdin=b"later")
                 path = take_snapshot(grid)
                 self.assertEqual(grid.mcomp("snapshot", "read", path, node * K, 5).stdout, b"later")
                 grid.start_processes((node, HOME))
-                grid.wait_for_two_copies()
                 names.append(os.path.basename(path))
+            grid.wait_for_two_copies()
             self.assertEqual([file["file"] for file in json.loads(grid.mcomp("snapshot", "list", "--json").stdout)], names[::-1])
             self.assertEqual(json.loads(grid.mcomp("snapshot", "status", "--json").stdout)["leader"], 0)
             grid.mcomp("snapshot", "fetch", names[0], grid.path("fetched.mcsnap"))
@@ -65,9 +66,9 @@ class Snapshots(unittest.TestCase):
         with ReplicatedGrid(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid, Clients(grid, "accounts", SEED, CLIENTS) as load:
             for _ in range(TURNS):
                 node, snapshots_too = rng.randrange(grid.nodes), rng.random() < .5
-                side = grid.primary(node)
                 before = load.operations()
                 wait_until(lambda: load.operations() >= before + 4 * CLIENTS, what="some operations")  # pylint: disable=cell-var-from-loop
+                side = grid.primary(node)
                 grid.kill_process(node, side)
                 if snapshots_too:
                     grid.kill_snapshot_process(node, side)

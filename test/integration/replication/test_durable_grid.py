@@ -68,10 +68,10 @@ class PowerCuts(unittest.TestCase):
         """Cuts all power while each node has a backup. A slow machine may cost a node its backup at any time, so this may take several attempts."""
         while True:
             grid.wait_for_two_copies()
-            changes = grid.count_role_changes()
+            changes = grid.count_role_changes(*range(grid.nodes))
             grid.wait_for_two_copies()
             writers = self.cut_all_under_load(grid)
-            if grid.count_role_changes() == changes:
+            if grid.count_role_changes(*range(grid.nodes)) == changes:
                 return writers
             grid.start_machines(*range(grid.nodes))
 
@@ -158,6 +158,26 @@ class LargeGrid(DurableGrid):
 
 
 class RollingRestart(unittest.TestCase):
+    def restart_in_turn(self, grid, part_bytes):
+        """Returns False if outcomes are unknown because a primary has stalled and was replaced."""
+        grid.wait_for_two_copies()
+        before, takeovers = resynced_stripes(grid), grid.count_takeovers()
+        with Clients(grid) as clients:  # they write only to the first stripe of each node
+            for machine in MACHINES:
+                clients.wait_until_all_are_served()
+                grid.wait_for_two_copies()
+                self.assertEqual(stop_machine(grid, machine), [0, 0])
+                if machine == 1:
+                    grid.cut_power(machine)
+                clients.wait_until_all_are_served()
+                grid.start_machines(machine)
+                grid.mcomp("copies", "--wait", PATIENCE)
+            clients.wait_until_all_are_served()
+        self.assertIn(resynced_stripes(grid) - before, range(1, part_bytes // STRIPE), "the resyncs have sent stripes that did not change")
+        if grid.count_takeovers() == takeovers:
+            self.assertEqual(clients.unknown, 0)
+        return clients.unknown == 0
+
     def test_rolling_restart_under_load(self):
         size = int(os.environ.get("MCOMP_TEST_SEGMENT_MIB") or 8) * MIB
         part = random.Random(1).randbytes(4 * MIB)
@@ -165,22 +185,9 @@ class RollingRestart(unittest.TestCase):
         with LargeGrid(segment_size=size) as grid:
             for address in addresses:
                 grid.mcomp("write", address, stdin=part)
-            grid.wait_for_two_copies()
-            before = resynced_stripes(grid)
-            with Clients(grid) as clients:  # they write only to the first stripe of each node
-                for machine in MACHINES:
-                    clients.wait_until_all_are_served()
-                    self.assertEqual(stop_machine(grid, machine), [0, 0])
-                    if machine == 1:
-                        grid.cut_power(machine)
-                    clients.wait_until_all_are_served()
-                    grid.start_machines(machine)
-                    grid.mcomp("copies", "--wait", PATIENCE)
-                clients.wait_until_all_are_served()
-            self.assertIn(resynced_stripes(grid) - before, range(1, len(part) // STRIPE), "the resyncs have sent stripes that did not change")
+            wait_until(lambda: self.restart_in_turn(grid, len(part)), what="a rolling restart without a write whose outcome is unknown")
             for address in addresses:
                 self.assertTrue(grid.mcomp("read", address, len(part), "--raw").stdout == part)
-            self.assertEqual(clients.unknown, 0)
 
     def test_resync_that_is_longer_than_the_ring(self):
         size = 80 * MIB
@@ -260,6 +267,8 @@ class Switching(unittest.TestCase):
         grid = self.grid
         grid.write_config()
         for machine, way in zip(MACHINES, ways):
+            if grid.copies == 2:
+                grid.wait_for_two_copies()  # A backup that stalled during the last write may have been removed.
             if way == "power cut":
                 grid.cut_power(machine)
             elif way == "kill":

@@ -6,6 +6,7 @@ import contextlib
 import glob
 import os
 import random
+import re
 import select
 import signal
 import struct
@@ -217,7 +218,8 @@ class Roles(unittest.TestCase):
                 wait_until(lambda: grid.has_in_memory(1 - side, b"unsynced"), what="the backup to get the write")
                 operator.send("end_copies")  # makes the second process fail back at once
                 if side == SECOND:
-                    wait_until(lambda: "cannot write the last changes" in grid.processes[1, side].log(), what="the primary to give up on its disk")
+                    wait_until(lambda: re.search("cannot write the last changes|op=resign", grid.processes[1, side].log()),  # It resigns if we are 3 s late.
+                               what="the primary to give up on its disk")
             grid.wait_for_role(HOME, PRIMARY)
             if side == HOME:
                 self.skipTest("the node had failed back before the test could ask for it")
@@ -235,9 +237,11 @@ class Roles(unittest.TestCase):
                 side = grid.primary(1) ^ (not is_primary)
                 end(side)
                 grid.write(number * STRIPE, b"meanwhile")
+                logged = len(grid.processes[1, 1 - side].log())
                 grid.start_sides(side)
                 self.assertEqual(grid.wait_for_text(1 - side, "this one lacks")["copies"], 2)
-                self.assertRegex(grid.processes[1, 1 - side].log().rpartition("op=fill")[2], r"^ stripes=16 sent=1 ", "the resync has sent more than changed")
+                sent = re.findall(r"op=fill stripes=16 sent=(\d+)", grid.processes[1, 1 - side].log()[logged:])  # A stall repeats the resync.
+                self.assertLessEqual(max(map(int, sent)), 1, "the resync has sent more than changed")
             grid.write(0, b"finally")
             wait_until(lambda: len({last_stamp(grid.journal(1, side)) for side in (HOME, SECOND)}) == 1, what="both journals to end at the same LSN")
 
@@ -330,6 +334,7 @@ class Roles(unittest.TestCase):
     def test_replayed_memory_waits_for_the_council(self):
         with Pair() as grid:
             grid.write(0, b"old")
+            grid.wait_for_two_copies()
             grid.cut(HOME)
             grid.write(0, b"new")
             grid.replay(HOME)

@@ -144,8 +144,10 @@ class FailingDisks(unittest.TestCase):
                 grid.kill_process(node, HOME, signal.SIGSTOP)
             wait_until(lambda: "until the council has a leader" in grid.processes[0, HOME].log()[logged:])
             with grid.disk_fault(0, "broken"):
-                self.assertNotEqual(grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0)
-                wait_until(lambda: "op=resign" in grid.processes[0, HOME].log())
+                def has_resigned() -> bool:  # A write may time out before the server gets it.
+                    self.assertNotEqual(grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0)
+                    return "op=resign" in grid.processes[0, HOME].log()
+                wait_until(has_resigned)
                 grid.kill_process(0, SECOND)
             self.assertEqual(grid.processes[0, HOME].log().count("op=resign"), 1)
             for node in (1, 2):

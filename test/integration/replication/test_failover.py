@@ -7,6 +7,7 @@ import unittest
 from lib import case
 from lib.outage import Clients
 from lib.replicated import ReplicatedGrid
+from lib.waiting import wait_until
 
 TURNS = case.scale(2)
 
@@ -17,8 +18,8 @@ class Failover(unittest.TestCase):
             for turn in range(TURNS):
                 for number in (signal.SIGKILL, signal.SIGSTOP):
                     node = turn % grid.nodes
-                    side = grid.primary(node)
                     clients.wait_until_all_are_served()
+                    side = grid.primary(node)
                     grid.kill_process(node, side, number)
                     print(f"{number.name} of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
                     if number == signal.SIGKILL:
@@ -28,17 +29,25 @@ class Failover(unittest.TestCase):
                     grid.wait_for_two_copies()
 
     def test_clean_shutdown_leaves_no_write_with_an_unknown_outcome(self) -> None:
-        with ReplicatedGrid() as grid, Clients(grid) as clients:
+        with ReplicatedGrid() as grid:
+            wait_until(lambda: self.shut_down_in_turn(grid), what="shutdowns without a write whose outcome is unknown")
+
+    def shut_down_in_turn(self, grid: ReplicatedGrid) -> bool:
+        """Returns False if outcomes are unknown because a primary has stalled and was replaced."""
+        takeovers = grid.count_takeovers()
+        with Clients(grid) as clients:
             for turn in range(TURNS):
                 node = turn % grid.nodes
-                side = grid.primary(node)
                 clients.wait_until_all_are_served()
+                side = grid.primary(node)
                 grid.kill_process(node, side, signal.SIGTERM)
                 print(f"orderly end of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
                 self.assertEqual(grid.processes[node, side].wait(), 0)
                 grid.start_processes((node, side))
                 grid.wait_for_two_copies()
+        if grid.count_takeovers() == takeovers:
             self.assertEqual(clients.unknown, 0)
+        return clients.unknown == 0
 
 
 if __name__ == "__main__":

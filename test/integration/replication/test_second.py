@@ -63,10 +63,10 @@ class Takeover(unittest.TestCase):
         with Pairs(nodes=3) as grid:
             expected = b""
             for turn in range(4):
-                second = turn % 2 == 1  # whether the second process is the primary
-                self.assertTrue(grid.serves(second=second))
                 write_text(grid, 100 * turn, f"turn {turn}")
                 expected += f"turn {turn}".encode()
+                grid.wait_for_copies(0)
+                second = grid.serves(second=True)  # The sides alternate, unless a stall or a failback has switched them.
                 grid.lose(second=second)
                 self.assertEqual(b"".join(read(grid, 100 * i, 6) for i in range(turn + 1)), expected)
                 write_text(grid, 50, "the other one goes on")
@@ -116,14 +116,14 @@ class Takeover(unittest.TestCase):
             for node in range(3):
                 self.assertEqual(grid.kill(node, signal.SIGTERM), 0)
                 load = keep_load_running()
+                wait_until(lambda node=node: grid.serves(node, second=True), what="the second process to take over")
                 grid.start(node)
                 grid.wait_for_copies(node)
-                self.assertTrue(grid.serves(node, second=True))
                 self.assertEqual(grid.kill_second(node, signal.SIGTERM), 0)
                 load = keep_load_running()
+                wait_until(lambda node=node: grid.serves(node), what="the home process to take over")
                 grid.start_second(node)
                 grid.wait_for_copies(node)
-                self.assertTrue(grid.serves(node))
             code = wait_for_end(load)
             self.assertEqual(code, 0, load.stderr.read())
             load.stderr.close()
@@ -145,6 +145,7 @@ class Takeover(unittest.TestCase):
             grid.write_config()
             grid.servers[1].kill(signal.SIGHUP)
             wait_until(lambda: not may_write(), what="the rights to go")
+            grid.wait_for_copies(1)
             grid.kill(1)
             wait_until(lambda: grid.serves(1, second=True), what="the second process to take over")
             self.assertFalse(may_write())
@@ -226,6 +227,7 @@ class Startup(unittest.TestCase):
     def test_lost_memory_is_not_served_as_zeros(self) -> None:
         with Pairs(nodes=3) as grid:
             write_text(grid, 0, "hello")
+            grid.wait_for_copies(0)
             grid.lose()
             wait_until(lambda: grid.serves(second=True), what="the second process to take over")
             grid.lose(second=True)
@@ -249,6 +251,7 @@ class NewCouncil(unittest.TestCase):
         with Pairs(nodes=3) as grid:
             for node in range(3):
                 write_text(grid, node * K, "old")
+            grid.wait_for_copies()
             grid.kill(1)
             write_text(grid, K, "new")
             for node in range(3):
@@ -273,6 +276,7 @@ class NewCouncil(unittest.TestCase):
         with Pairs(nodes=3) as grid:
             for node in range(3):
                 write_text(grid, node * K, "old")
+            grid.wait_for_copies()
             grid.kill(1)
             write_text(grid, K, "new")
             for node in (0, 2):
