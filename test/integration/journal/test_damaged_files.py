@@ -305,7 +305,7 @@ class Journals(unittest.TestCase):
             grid.launcher = ["unshare", "-m", "sh", "-c", mount, "sh"]
             grid.start()
             findings = [finding for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if finding["check"] == "journal"]
-            self.assertIn("overlayfs", findings[0]["text"])
+            self.assertIn("overlayfs", str(findings))  # A slow disk adds a hint of its own.
             self.assertNotIn("survive a power cut", str(findings))
 
     def test_alive_answers_while_the_journal_is_read(self):

@@ -20,7 +20,7 @@ from lib import case
 from lib.clock import DAY_NS, ClockGrid
 from lib.grid import Grid, Port, program
 from lib.memory_loss import lose_memory, start_on_new_machine
-from lib.snapshots import COLLECT, Exchange, directory, files, status, take
+from lib.snapshots import Exchange, begin_collection, directory, files, take
 from lib.waiting import wait_until, with_growing_time_outs
 from lib.wire import Connection, frame, take_varint
 
@@ -193,8 +193,7 @@ class AllNodesLost(MemoryLossTestCase):
             self.snapshot(grid)
             grid.mcomp("write", 0, "--text", "half")
             with Exchange(grid) as client:
-                client.send("take_snapshot")
-                wait_until(lambda: status(grid)["phase"] == COLLECT)
+                self.assertTrue(begin_collection(grid, client))
                 lose_memory(grid, *range(NODES))
             for victims in ((0,), (1,), (0, 1, 2), (2, 1)):  # the victims are the restoring node, other nodes, or all nodes
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
