@@ -124,6 +124,12 @@ class Batches(unittest.TestCase):
         self.assertEqual(self.grid.transaction().delete(entries, "none", if_version=0).commit().steps, [False])
         self.assertEqual((entries.entry("key"), list(entries.scan("k", keys_only=True))), (mcomp.Entry(1, version, None), ["key"]))
 
+    def test_cache_evicts_the_oldest_entries_of_batches(self):
+        cache = self.grid.cache("oldest", "1MiB")
+        for first in range(0, 3000, 50):
+            cache.put_many({str(number): bytes(1000) for number in range(first, first + 50)})
+        self.assertGreaterEqual(min(map(int, cache)), 500)
+
 
 class Splits(unittest.TestCase):
     def test_handles_from_before_a_split(self):

@@ -199,7 +199,7 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
 {
     qsort(list->listed, list->count, sizeof *list->listed, compare_versions);
     uint32_t hand = 0, visits = 2 * list->count; /* After two passes of the hand, only pieces that cannot be evicted remain. */
-    while (hand < list->count && list->listed[hand].version <= swept)
+    while (hand < list->count && list->listed[hand].version < swept) /* The entries of a batch can have the same version. */
         hand++;
     while (list->units > units && visits-- > 0) {
         struct dict_entry_summary *item = &list->listed[hand++ % list->count];
