@@ -118,6 +118,28 @@ func TestBatchDuringOutage(t *testing.T) {
 	}
 }
 
+func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, d := patient(t), g.Dict("d")
+	const writers = 100
+	for total := writers; ; total += writers { // an update that takes more than a second loses its turn, so a stall needs another round
+		var calls atomic.Int64
+		concurrently(writers, func(int) {
+			var n int
+			if err := d.Update(ctx, "n", &n, func(bool) error { calls.Add(1); n++; return nil }); err != nil {
+				t.Error(err)
+			}
+		})
+		var n int
+		if _, err := d.Get(ctx, "n", &n); err != nil || n != total || total > 10*writers {
+			t.Fatal(n, calls.Load(), err)
+		}
+		if calls.Load() == writers {
+			return
+		}
+	}
+}
+
 func TestUpdate(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, d := patient(t), g.Dict("d", Expire(time.Hour))

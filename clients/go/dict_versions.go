@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"reflect"
 	"time"
 )
@@ -45,9 +46,17 @@ func newCheckStep(key string, version uint64) *pbStep {
 	return &pbStep{Step: &pbStep_DictCheck{DictCheck: &pbDictCheck{Key: []byte(key), IfVersion: version}}}
 }
 
+// newKeyTicket returns a ticket for Grid.keyLocks. Keys with the same hash merely wait for each other.
+func newKeyTicket(dict, key string) *lineTicket {
+	ticket := &lineTicket{ready: make(chan struct{})}
+	ticket.claims = []lineClaim{{lineTicket: ticket, line: uint64(crc32.ChecksumIEEE([]byte(dict + "/" + key)))}}
+	return ticket
+}
+
 // Update changes a value atomically. It decodes the value into the variable that `into` points to, or zeroes the variable if the key is missing, calls change,
 // and stores the variable. If another client has changed the entry meanwhile, it starts over, until ctx is done: change must be safe to call repeatedly. If
 // change returns an error, nothing is stored and Update returns that error. An existing entry keeps its expiry, unless the options include Expire.
+// Updates of one key through one Grid take turns.
 //
 //	var cart Cart
 //	err := sessions.Update(ctx, "ana", &cart, func(found bool) error {
@@ -63,6 +72,12 @@ func (d *Dict) Update(ctx context.Context, key string, into any, change func(fou
 	}
 	ctx, cancel := d.grid.withTimeout(ctx)
 	defer cancel()
+	ticket := newKeyTicket(d.name, key)
+	if !d.grid.keyLocks.await(ctx, ticket) {
+		fail := failf(DeadlineExceeded, "earlier updates of this key by this client have not finished; nothing was changed")
+		return fail.within(ctx).of("dict_put", nil, nil)
+	}
+	defer d.grid.keyLocks.release(ticket)
 	keepExpiry := true
 	for _, o := range options {
 		keepExpiry = keepExpiry && o.expire == nil

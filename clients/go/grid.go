@@ -26,6 +26,7 @@ type Grid struct {
 	life      context.Context         // ends with Close
 	stop      context.CancelFunc
 	lineLocks lineLocks
+	keyLocks  lineLocks       // serializes Update; its lines are hashes of keys
 	epochs    epochs          // as last told (epochs.go)
 	end       atomic.Int32    // endUnknown, endKnown or endOwn
 	memory    []atomic.Uint64 // the segment_id that each node had at first

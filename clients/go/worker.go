@@ -57,10 +57,10 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	working, stopWorking := withGracePeriod(ctx, grace)
 	defer stopWorking()
 	r := &workerRun{Worker: w, ctx: ctx, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
-	defer waitAtMost(&r.unsettled, workerNodeTimeout) // if the process exited earlier, a job could lose an attempt
+	defer r.settle()
 	go r.requeueOverdueJob(working)
 	for {
-		job, err := w.grid.takeUnlessClosed(ctx, r.nextJob)
+		job, err := w.grid.takeUnlessClosed(ctx, r.nextJobOrSettle)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil
@@ -82,8 +82,9 @@ type workerRun struct {
 	do        func(context.Context, *Job) error
 	states    []queueState
 	wakeups   chan queueWakeup
-	current   int                 // index of the queue of the last job
-	unsettled sync.WaitGroup      // background requests: cancelled takes, whose job must be requeued, and completions
+	current   int            // index of the queue of the last job
+	unsettled sync.WaitGroup // background requests: cancelled takes, whose job must be requeued, and completions
+	settled   sync.Once
 	running   atomic.Pointer[Job] // the job that `do` is processing
 }
 
@@ -127,6 +128,20 @@ func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 			return nil, takeCancelled(ctx)
 		}
 	}
+}
+
+// settle waits for the worker's background requests, once. If the process exited earlier, a job could lose an attempt.
+func (r *workerRun) settle() {
+	r.settled.Do(func() { waitAtMost(&r.unsettled, workerNodeTimeout) })
+}
+
+// nextJobOrSettle is nextJob, but settles before it returns an error, because Grid.Close waits only for this call.
+func (r *workerRun) nextJobOrSettle(ctx context.Context) (*Job, error) {
+	job, err := r.nextJob(ctx)
+	if err != nil {
+		r.settle()
+	}
+	return job, err
 }
 
 // tryQueue takes a job without waiting for one. It returns nil if the queue is empty or its node is down.
