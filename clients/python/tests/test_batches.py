@@ -103,6 +103,25 @@ class Batches(unittest.TestCase):
                 return await asyncio.gather(*(entries.modify("count", increment, default=0) for _ in range(10)))
         self.assertEqual(sorted(asyncio.run(main())), list(range(1, 11)))
 
+    def test_modifications_of_one_grid_wait_in_line(self):
+        seen = []
+
+        def increment(count):
+            seen.append(count)
+            return count + 1
+
+        async def main():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                tasks = [asyncio.create_task(grid.dict("line").modify("count", increment, default=0)) for _ in range(52)]
+                await asyncio.sleep(0)
+                tasks.pop(0).cancel()
+                tasks.pop(5).cancel()
+                await asyncio.gather(*tasks)
+        with mock.patch("mcomp._conn.line_locks.HOLD_MAX_S", PATIENCE_S), ThreadPoolExecutor(8) as pool:
+            asyncio.run(main())
+            list(pool.map(lambda _: self.grid.dict("line").modify("count", increment), range(50)))
+        self.assertEqual(seen, list(range(100)))
+
     def test_modify_gives_up_at_the_timeout(self):
         entries = self.grid.dict("contended")
         with mock.patch("mcomp._structures.dict_ops.time") as clock:

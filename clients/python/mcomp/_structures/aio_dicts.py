@@ -40,14 +40,17 @@ class AsyncDictionary:
     async def modify(self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None) -> Any:
         """Like :meth:`mcomp.Dictionary.modify`. The function may be a coroutine function."""
         import asyncio  # imported lazily, since it is slow to load
-        change = Modification(self._entries, key, default, expire)
-        while True:
-            value = function(await self._run(change.read()))
-            if isinstance(value, Awaitable):
-                value = await value
-            if await self._run(change.write(value)):
-                return value
-            await asyncio.sleep(change.retry_pause())
+        change, granted = Modification(self._entries, key, default, expire), asyncio.get_running_loop().create_future()
+        with change.lock(lambda: granted.set_result(None)) as lock:
+            while seconds := lock.wait_seconds():
+                await asyncio.wait([granted], timeout=seconds)
+            while True:
+                value = function(await self._run(change.read()))
+                if isinstance(value, Awaitable):
+                    value = await value
+                if await self._run(change.write(value)):
+                    return value
+                await asyncio.sleep(change.retry_pause())
 
     async def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
         """Like :meth:`mcomp.Dictionary.get_many`."""

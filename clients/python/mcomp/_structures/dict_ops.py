@@ -9,13 +9,14 @@ import copy
 import random
 import time
 import zlib
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple
 
 from .._base import wire
 from .._base.units import Duration, Size
 from .._data.calls import result, run_plan
 from .._data.regions import DICT_PREFIX, Steps
 from ..errors import Conflict, Error, FailedPrecondition, InvalidArgument, KeyNotFound, NotFound, Status
+from .key_locks import KeyLock
 from .layout import HASHES
 from .parts import ABSENT, RANGE, STEP_TAGS, Refused, StepPlan, Structure, check_integer, milliseconds
 from .requests import part_request
@@ -326,6 +327,10 @@ class Modification:
         self.entries, self.key, self.default, self.expire = entries, key, default, expire
         self.version, self.backoff = 0, BACKOFF_FIRST_S
         self.deadline = time.monotonic() + entries.grid._options.timeout
+
+    def lock(self, on_grant: Callable[[], object]) -> KeyLock:
+        """Returns the lock that orders this call among the grid object's other modifications of the key."""
+        return KeyLock((id(self.entries.grid), self.entries.region, self.entries.key(self.key)), self.deadline, on_grant)
 
     def read(self) -> Steps[Any]:
         """Returns the current value. The default is copied, since the function may change it in an attempt that fails."""

@@ -2,6 +2,7 @@
 """The blocking interface of dictionaries, caches and rate limiters. dict_ops.py and batches.py have the operations."""
 from __future__ import annotations
 
+import threading
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
 from typing import Any, Callable
 
@@ -147,12 +148,15 @@ class Dictionary(MutableMapping[Any, Any]):
         If others change the key meanwhile, the function is called again, so it should have no side effects. Raises :class:`Conflict` if that goes on until
         the timeout. The entry keeps its expiry unless ``expire`` is given.
         """
-        change = Modification(self._entries, key, default, expire)
-        while True:
-            value = function(self._run(change.read()))
-            if self._run(change.write(value)):
-                return value
-            back_off(change.retry_pause())
+        change, granted = Modification(self._entries, key, default, expire), threading.Event()
+        with change.lock(granted.set) as lock:
+            while seconds := lock.wait_seconds():
+                granted.wait(seconds)
+            while True:
+                value = function(self._run(change.read()))
+                if self._run(change.write(value)):
+                    return value
+                back_off(change.retry_pause())
 
     def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
         """Return a dict of those keys that exist, with their values. Takes one round trip for up to 1024 keys of each part. Not atomic as a whole."""
