@@ -34,6 +34,7 @@ struct migration_context {
     bool needs_clean_up;               /* the region "migration/I" may exist */
     bool has_raw_data;                 /* set when a node was rejected as a target because of data outside regions */
     bool has_other_rights;             /* set when free memory was rejected as a target because of users' rights */
+    bool has_grown;                    /* the last demand made a part grow, and was not merely out of date */
 };
 
 /** A part of a structure on this node. */

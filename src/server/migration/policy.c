@@ -297,9 +297,7 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     const struct dict *dict = &growth->part->dict;
     uint64_t bytes = growth->part->entry.info.bytes, unused_bytes = (uint64_t)(dict->blocks - dict->used) * DICT_BLOCK_BYTES;
     if (demand->need == SPACE_REQUESTED)
-        return bytes >= demand->min_bytes ? MCOMP_OK : extend_or_move(growth, demand->min_bytes, demand->min_bytes);
-    if (bytes != demand->length)
-        return MCOMP_OK;
+        return extend_or_move(growth, demand->min_bytes, demand->min_bytes);
     bool is_full = demand->need == SPACE_FULL;
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))
         return may_split(growth) ? grow_or_split(growth, is_full) : grow(growth, is_full);
@@ -318,6 +316,8 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     enum mcomp_status status = migration_read_part(context, entry, &part);
     if (status != MCOMP_OK || (demand->id && part.dict.id != demand->id))
         return status;
+    if (demand->need == SPACE_REQUESTED ? part.entry.info.bytes >= demand->min_bytes : part.entry.info.bytes != demand->length)
+        return MCOMP_OK;
     struct growth growth = {.context = context, .part = &part};
     growth.allowance = find_allowance(&growth, demand->need);
     context->has_raw_data = context->has_other_rights = false;
@@ -330,5 +330,6 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         status = report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);
+    context->has_grown = status == MCOMP_OK;
     return status == MCOMP_OK ? status : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);
 }

@@ -181,7 +181,7 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
     return record != NULL;
 }
 
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool is_problem)
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool sets_status)
 {
     char *current = shared->status.problem;
     pthread_mutex_lock(&shared->lock);
@@ -190,8 +190,8 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     record->verdict = verdict;
     record->answered_ns = clock_mono_ns();
     text_show(record->problem, sizeof record->problem, reason, strlen(reason));
-    bool is_new = is_problem && strcmp(current, record->problem) != 0;
-    if (is_problem || verdict == SPACE_CHANGED)
+    bool is_new = sets_status && reason[0] && strcmp(current, record->problem) != 0;
+    if (sets_status)
         memcpy(current, record->problem, sizeof record->problem);
     pthread_mutex_unlock(&shared->lock);
     waiting_notify_migration(shared->node->waiting);

@@ -57,8 +57,8 @@ void migration_forget_verdicts(struct migration_shared *shared);
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand);
 
 /** Answers the demand that was taken last. With PENDING, it is taken again after a pause if clients repeat it. `reason` is for clients, and with
- *  `is_problem` also for the status. Returns true if it is a new problem. */
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool is_problem);
+ *  `sets_status` also becomes the problem in the status, which an empty one clears. Returns true if it is a new problem. */
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool sets_status);
 
 /* ---- the seal ---- */
 

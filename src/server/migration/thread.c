@@ -95,6 +95,7 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
 {
     struct migration_context *context = &thread->context;
     enum mcomp_status status = MCOMP_ABORTED;
+    context->has_grown = false;
     for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
         status = begin_work(context);
         if (status == MCOMP_OK)
@@ -103,7 +104,7 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
     bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_CANCELLED;
     bool is_problem = status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
-    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem))
+    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem || context->has_grown))
         log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
     else if (is_transient)
         log_line(LOG_DEBUG, "migration", "grow", "", "%s", thread->error.text);
