@@ -78,7 +78,7 @@ describe("a worker", () => {
 
     test("interrupts a job after the grace period, without spending an attempt", shared(async (grid) => {
         const errors: string[] = [], mails = grid.jobs("mails", {attempts: 1, leaseMs: DAY, onError: (error) => errors.push(String(error))});
-        const first = grid.worker(mails, {graceMs: 1}), second = grid.worker(mails, {graceMs: 1});
+        const options = {graceMs: 1, releaseMs: PATIENCE}, first = grid.worker(mails, options), second = grid.worker(mails, options);
         let interrupted: Job | undefined;
         await mails.put("slow");
         await first.run((_, job) => {
@@ -111,7 +111,7 @@ describe("a worker", () => {
         await mails.put("slow");
         const child = spawn(process.execPath, ["--eval", `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
             Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {
-                const busy = grid.worker(grid.jobs("mails", {leaseMs: ${DAY}, onError() {}}), {graceMs: ${DAY}});
+                const busy = grid.worker(grid.jobs("mails", {leaseMs: ${DAY}, onError() {}}), {graceMs: ${DAY}, releaseMs: ${PATIENCE}});
                 await Promise.all([grid.worker("idle").run(() => {}).then(() => console.log("idle stopped")),
                     busy.run(() => new Promise(() => console.log("running")))]);
                 await grid.close();
@@ -123,6 +123,37 @@ describe("a worker", () => {
         child.kill("SIGINT");
         assert.deepEqual(await exit, [0, null]);
         await takeUnused(mails);
+    }));
+
+    test("completes no job that its function has not run, whatever that throws", shared(async (grid) => {
+        const mails = grid.jobs("mails", {attempts: 1, onError() {}}), worker = grid.worker(mails, {graceMs: DAY});
+        function* steps() {}
+        async function* asyncSteps() {}
+        const handlers = [steps, asyncSteps, () => AbortSignal.abort().throwIfAborted(), () => mails.counts({signal: AbortSignal.abort()})];
+        for (const index of handlers.keys())
+            await mails.put(index);
+        await assert.rejects(worker.run(steps), TypeError);
+        await assert.rejects(worker.run(asyncSteps), TypeError);
+        await worker.run((index) => {
+            if (index === handlers.length - 1)
+                worker.stop();
+            return handlers[index as number]!();
+        });
+        assert.deepEqual(await mails.counts(), {...NONE, failed: handlers.length});
+    }));
+
+    test("shares one attempt to open its queue with calls that have other signals and timeouts", shared(async (grid) => {
+        const queries = recordQueries(grid), count = () => queries.splice(0).length, stop = new AbortController();
+        await grid.jobs("mails").put(0);
+        count();
+        await grid.jobs("mails").put(0);
+        const forOneCall = count(), mails = grid.jobs("mails");
+        await Promise.all(Array.from({length: 50}, (_, i) => mails.put(i, {signal: new AbortController().signal, timeoutMs: PATIENCE + i % 3})));
+        assert.ok(forOneCall > 0);
+        assert.equal(count(), forOneCall);
+        const fresh = grid.jobs("fresh"), puts = [stop.signal, stop.signal, undefined].map((signal) => fresh.put(0, {signal}));
+        stop.abort();
+        assert.deepEqual((await Promise.allSettled(puts)).map(({status}) => status), ["rejected", "rejected", "fulfilled"]);
     }));
 
     test("rejects invalid arguments", shared(async (grid) => {
@@ -151,3 +182,28 @@ describe("a worker", () => {
         assert.deepEqual(seen.sort(), ["first", "kept", "second"]); // a take that times out may change the order
     }));
 });
+
+for (const outage of ["SIGKILL", "SIGSTOP"]) {
+    test(`a stopped worker does not wait for a node that got ${outage}`, () => TestGrid.with({nodes: 1, segment_size: 16 * MIB}, async (servers) => {
+        const child = spawn(process.execPath, ["--eval", `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
+            Grid.open({config: ${JSON.stringify(servers.config)}, timeoutMs: ${DAY}, connectTimeoutMs: ${DAY}}).then(async (grid) => {
+                const mails = grid.jobs("mails", {leaseMs: ${DAY}, onError: (error) => console.log(/could not be \\w+/.exec(error.message)?.[0])});
+                const worker = grid.worker(mails, {graceMs: 1}), stopped = new Promise((resolve) => process.once("SIGTERM", resolve));
+                await Promise.all([mails.put("short"), mails.put("slow")]);
+                await Promise.all([1, 2].map(() => worker.run((value) => {
+                    console.log("running");
+                    return value === "short" ? stopped : new Promise(() => {});
+                })));
+                await grid.close();
+            });`], {stdio: ["ignore", "pipe", "inherit"]});
+        const lines: string[] = [], exit = once(child, "close");
+        createInterface({input: child.stdout}).on("line", (line) => lines.push(line));
+        await until(() => lines.length === 2);
+        await (outage === "SIGKILL" ? servers.do("kill", 0) : servers.do("signal", 0, outage));
+        child.kill("SIGTERM");
+        const status = await exit;
+        if (outage === "SIGSTOP")
+            await servers.do("signal", 0, "SIGCONT");
+        assert.deepEqual([status, lines.slice(2).sort()], [[0, null], ["could not be completed", "could not be returned"]]);
+    }));
+}

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that is split or spans several nodes.
-import type {Context} from "../base/context.js";
+import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
-import {fail, hasStatus, McompError} from "../base/errors.js";
+import {fail, hasStatus, McompError, type Why} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
-import type {CallOptions} from "../conn/call.js";
+import {Call, type CallOptions, checkTimeout} from "../conn/call.js";
 import type {OpenPartResult} from "../gen/mcomp_pb.js";
 import {hasEntry} from "../regions/directory.js";
 import type {GridAccess, StructureSpec} from "./access.js";
@@ -12,13 +12,33 @@ import {type Opened, Opener, type PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {BLOCK_BYTES, growRegion, LENGTH_MIN} from "./placement.js";
 
+/** Waits until another call has opened a structure, or has failed to. */
+class OpeningWait extends Call<void> {
+    constructor(context: Context, signal: AbortSignal | undefined, ms: number, private readonly name: string, private readonly done: Promise<unknown>) {
+        super(context, {signal}, ms);
+    }
+
+    protected begin(): void {
+        const onSettled = () => this.isUnderWay() && this.succeed();
+        this.done.then(onSettled, onSettled);
+    }
+
+    protected onTime(): void {
+        this.fail({status: "DEADLINE_EXCEEDED", text: `timed out waiting for another call to open ${this.name}; nothing was changed`});
+    }
+
+    cancel(why: Why): void {
+        this.fail(why);
+    }
+}
+
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
     private readonly spec: StructureSpec;
     private locations: readonly PartLocation[] = [];
     /** The first hashes of the parts on which a request has failed since they were last opened. */
     private readonly suspects = new Set<number>();
-    private opening: {readonly timeoutMs: number | undefined; readonly done: Promise<unknown>} | undefined;
+    private opening: {readonly timeoutMs: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>} | undefined;
 
     /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is created. */
     constructor(readonly access: GridAccess, readonly name: string, readonly region: string, size: Integer | undefined,
@@ -77,18 +97,22 @@ export abstract class BackingRegions {
         return this.locations;
     }
 
-    /** Opens the structure. Concurrent calls that have the same timeout and no signal share one attempt. */
-    private openShared(options: CallOptions): Promise<unknown> {
-        const {timeoutMs, signal} = options;
-        if (signal)
-            return this.openAll(options);
-        if (this.opening?.timeoutMs !== timeoutMs || !this.opening) {
-            const opening = this.opening = {timeoutMs, done: this.openAll(options).finally(() => {
-                if (this.opening === opening)
-                    this.opening = undefined;
-            })};
+    /** Opens the structure. Only one call at a time sends requests; the others wait for it, each subject to its own timeout and signal. They share its error,
+     *  unless it was cancelled or had less time than they have. */
+    private async openShared(options: CallOptions): Promise<void> {
+        const {context, defaultMs} = this.access, timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs), deadline = now() + timeoutMs;
+        while (this.locations.length === 0) {
+            const {opening} = this;
+            if (!opening) {
+                this.opening = {timeoutMs, signal: options.signal, done: this.openAll(options).finally(() => (this.opening = undefined))};
+                await this.opening.done;
+            } else {
+                const waitMs = timeoutMs === opening.timeoutMs ? Infinity : Math.max(1, deadline - now());
+                await new OpeningWait(context, options.signal, waitMs, this.name, opening.done).run();
+                if (!opening.signal?.aborted && timeoutMs <= opening.timeoutMs)
+                    await opening.done;
+            }
         }
-        return this.opening.done;
     }
 
     /** Drops the cached locations, because this one is stale or its part was full. */

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // A job, as a worker takes it or a lookup finds it.
+import {types} from "node:util";
 import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
@@ -11,6 +12,13 @@ import type {StepItem} from "./step_transaction.js";
 import {decode, decodeText} from "./values.js";
 
 const SHUTDOWN_GRACE_MS = 10000; // time to finish or release a job after its worker's signal has fired
+
+/** How a {@link Worker} ends the grace period of its jobs. */
+export interface Interruption {
+    readonly signal: AbortSignal;
+    /** Milliseconds that a job's final step may take after `signal` has fired. */
+    readonly releaseMs: number;
+}
 
 /** Options of the calls that put a job in its queue. */
 export interface DelayOptions extends CallOptions {
@@ -33,9 +41,8 @@ export interface TakeOptions extends CallOptions {
 /** The state of a job. {@link JobCounts} describes each. */
 export type JobState = "waiting" | "delayed" | "taken" | "failed";
 
-/** A job whose lease has expired is waiting, as in the queue's counts. */
 function stateOf({phase, dueMs}: JobMessage): JobState {
-    return phase === JobPhase.FAILED ? "failed" : dueMs === 0n ? "waiting" : phase === JobPhase.TAKEN ? "taken" : "delayed";
+    return phase === JobPhase.FAILED ? "failed" : phase === JobPhase.TAKEN ? "taken" : dueMs > 0n ? "delayed" : "waiting";
 }
 
 /** A job that this program has taken. Its lease is renewed, even while the event loop is blocked, until the job is done or released, the grid is closed, or the
@@ -64,12 +71,15 @@ export class Job<Value = unknown> {
     readonly #store: QueueStore;
     readonly #lease: Lease;
     readonly #signal: AbortSignal | undefined;
+    readonly #releaseMs: number | undefined;
 
-    /** @internal Use {@link Queue}. `lease` is absent for a job that was looked up or listed. `signal` is the worker's abort signal. */
-    constructor(store: QueueStore, found: JobMessage, lease?: Lease, signal?: AbortSignal) {
+    /** @internal Use {@link Queue}. `lease` is absent for a job that was looked up or listed. `signal` is the worker's abort signal. `releaseMs` is set
+     *  only by a {@link Worker}; see {@link Interruption}. */
+    constructor(store: QueueStore, found: JobMessage, lease?: Lease, signal?: AbortSignal, releaseMs?: number) {
         const {number, token, attempts, value, key, error, failedAtMs} = found;
         this.#store = store;
         this.#signal = signal;
+        this.#releaseMs = releaseMs;
         this.#lease = lease ?? new Lease(store, number, token);
         this.number = Number(number);
         this.attempts = attempts;
@@ -100,7 +110,7 @@ export class Job<Value = unknown> {
         return {structure: this.#store, step, text: `job ${this.number} of ${this.queue}`, value: () => true, onDone: () => this.#markEnded()};
     }
 
-    /** A lookup returns a valid token, with which this program could take the job away from its worker. */
+    /** Only a failed job can be changed without taking it first. */
     #checkWritable(): void {
         if (this.#isReadOnly)
             throw fail("FAILED_PRECONDITION", `job ${this.number} of ${this.queue} was only looked up, and is ${this.state}: take or cancel it`);
@@ -135,7 +145,8 @@ export class Job<Value = unknown> {
         this.#checkWritable();
         let failure: {readonly error: unknown} | undefined;
         try {
-            await work(this.data, this);
+            if (types.isGeneratorObject(await work(this.data, this)))
+                throw new TypeError("the function returned a generator, which nothing runs: use an ordinary or async function");
         } catch (error) {
             failure = {error};
         }
@@ -146,7 +157,7 @@ export class Job<Value = unknown> {
             return;
         if (failure)
             await this.#release(stopped, failure.error);
-        else if (!await this.#finish((options) => this.#store.done(this.#lease, options)))
+        else if (await this.#finish((options) => this.#store.done(this.#lease, options)) === false)
             this.#store.onError(fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"), this as Job);
     }
 
@@ -162,19 +173,20 @@ export class Job<Value = unknown> {
             return;
         const reason = fail("CANCELLED", "the worker was stopped and the job did not finish in time, so it goes back to its queue");
         this.#lease.lost.abort(reason);
-        await this.#release(true);
-        this.#store.onError(reason, this as Job);
+        if (await this.#release(true) !== undefined)
+            this.#store.onError(reason, this as Job);
     }
 
-    #release(unused: boolean, error?: unknown): Promise<boolean> {
+    #release(unused: boolean, error?: unknown): Promise<boolean | undefined> {
         return this.#finish((options) => this.#store.retry(this.#lease, unused ? UNUSED : this.#store.retryAfter(this.attempts, error), options));
     }
 
-    /** Runs the job's final step, retrying while the node is down. Gives up SHUTDOWN_GRACE_MS after the worker's signal fires. */
-    async #finish(step: (options: CallOptions) => Promise<boolean>): Promise<boolean> {
+    /** Runs the job's final step, retrying while the node is down. Gives up some time after the worker's signal fires: in a {@link Worker} it then
+     *  tells `onError` and returns undefined, and elsewhere it throws. */
+    async #finish(step: (options: CallOptions) => Promise<boolean>): Promise<boolean | undefined> {
         const graceTimeout = new AbortController(), signal = this.#signal;
         let timer: NodeJS.Timeout | undefined;
-        const onAbort = () => (timer = setTimeout(() => graceTimeout.abort(signal!.reason), SHUTDOWN_GRACE_MS));
+        const onAbort = () => (timer = setTimeout(() => graceTimeout.abort(signal!.reason), this.#releaseMs ?? SHUTDOWN_GRACE_MS));
         if (signal?.aborted)
             onAbort();
         else
@@ -184,6 +196,8 @@ export class Job<Value = unknown> {
                 try {
                     return await this.#endAfter(step({timeoutMs: Infinity, signal: graceTimeout.signal}));
                 } catch (error) {
+                    if (graceTimeout.signal.aborted && this.#releaseMs !== undefined)
+                        break;
                     await pauseForRetry(error, Infinity);
                 }
             }
@@ -191,11 +205,24 @@ export class Job<Value = unknown> {
             clearTimeout(timer);
             signal?.removeEventListener("abort", onAbort);
         }
+        this.#leaveToLease();
+        return undefined;
+    }
+
+    /** Stops renewing the lease of a job whose node does not respond, and reports that once. */
+    #leaveToLease(): void {
+        if (this.#ended)
+            return;
+        const action = this.#lease.isDone ? "completed" : "returned";
+        this.#markEnded();
+        this.#store.onError(fail("UNAVAILABLE", `the worker was stopped, and the job could not be ${action} because its node did not respond in time; `
+            + "it may run again when its lease expires"), this as Job);
     }
 }
 
-/** Implements {@link Queue.take}. If `jobSignal` has fired, a job that ends with an error is released without spending an attempt. */
-export async function takeJob<Value>(store: QueueStore, {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions, jobSignal = signal)
+/** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends with an error is released without spending an
+ *  attempt. */
+export async function takeJob<Value>(store: QueueStore, {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions, worker?: Interruption)
     : Promise<Job<Value> | undefined> {
     if (!(waitMs >= 0))
         throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
@@ -205,7 +232,7 @@ export async function takeJob<Value>(store: QueueStore, {waitMs = 0, timeoutMs =
         try {
             const found = await store.take(lease, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
             if (found)
-                return new Job<Value>(store, found, lease, jobSignal);
+                return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
             if (now() >= deadline)
                 return undefined;
         } catch (error) {

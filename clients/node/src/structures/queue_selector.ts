@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Takes jobs from several queues in order of priority, without polling.
-import {type Job, takeJob} from "./job.js";
+import {type Interruption, type Job, takeJob} from "./job.js";
 import {isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
 import type {QueueStore} from "./queue_store.js";
 
@@ -22,7 +22,7 @@ export class QueueSelector<Value> {
     private readonly onStop = () => this.wake();
 
     /** `stop` ends the wait for a job. `interrupt` fires later, and also cancels a take that does not wait. */
-    constructor(stores: readonly QueueStore[], private readonly stop: AbortSignal, private readonly interrupt: AbortSignal) {
+    constructor(stores: readonly QueueStore[], private readonly stop: AbortSignal, private readonly interrupt: Interruption) {
         this.sources = stores.map((store) => ({store, isWatched: false, isDown: false}));
         stop.addEventListener("abort", this.onStop);
     }
@@ -55,9 +55,9 @@ export class QueueSelector<Value> {
     }
 
     private async tryTake(source: Source): Promise<Job<Value> | undefined> {
-        const {store} = source;
+        const {store} = source, {interrupt} = this;
         try {
-            return await takeJob(store, {timeoutMs: Math.min(store.defaultMs, store.context.connectTimeoutMs), signal: this.interrupt});
+            return await takeJob(store, {timeoutMs: Math.min(store.defaultMs, store.context.connectTimeoutMs), signal: interrupt.signal}, interrupt);
         } catch (error) {
             if (!isOutage(error))
                 throw error;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A worker that serves job queues in order of priority, and stops gracefully. See docs/use/jobs.md.
 import {setMaxListeners} from "node:events";
+import {types} from "node:util";
 import {callAt, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import type {Job} from "./job.js";
@@ -8,6 +9,7 @@ import {QueueSelector} from "./queue_selector.js";
 import {type QueueStore, toDurationMs} from "./queue_store.js";
 
 const STOP_SIGNALS = ["SIGTERM", "SIGINT"] as const;
+const RELEASE_MS = 800; // with the default grace period and Grid.close(), a stop takes less than the 10 s that Docker waits
 
 /** Options of {@link Grid.worker}. */
 export interface WorkerOptions {
@@ -15,6 +17,8 @@ export interface WorkerOptions {
     readonly graceMs?: number | undefined;
     /** Stops the worker when it fires, as {@link Worker.stop} does. */
     readonly signal?: AbortSignal | undefined;
+    /** @internal Milliseconds for returning a job after the grace period. Tests raise it, because their machine may be overloaded. */
+    readonly releaseMs?: number | undefined;
 }
 
 /** The signal handlers of the running workers. They share one listener, so that any number of them causes no warning about a leak. */
@@ -39,6 +43,7 @@ function removeSignalHandler(handler: () => void): void {
  *  only while a loop is running. */
 export class Worker<Value = unknown> {
     private readonly graceMs: number;
+    private readonly releaseMs: number;
     private readonly signal: AbortSignal | undefined;
     private readonly stopping = new AbortController();
     private readonly interrupting = new AbortController();
@@ -54,10 +59,11 @@ export class Worker<Value = unknown> {
     };
 
     /** @internal Use {@link Grid.worker}. */
-    constructor(private readonly stores: readonly QueueStore[], {graceMs = 8000, signal}: WorkerOptions) {
+    constructor(private readonly stores: readonly QueueStore[], {graceMs = 8000, signal, releaseMs = RELEASE_MS}: WorkerOptions) {
         if (stores.length === 0)
             throw fail("INVALID_ARGUMENT", "a worker needs at least one queue");
         this.graceMs = toDurationMs(graceMs, "graceMs");
+        this.releaseMs = releaseMs;
         this.signal = signal;
         setMaxListeners(0, this.stopping.signal, this.interrupting.signal); // each loop adds listeners
     }
@@ -73,6 +79,8 @@ export class Worker<Value = unknown> {
 
     /** Runs each job with {@link Job.run} until the worker is stopped. It does not wait for `work` to return once the job has been interrupted. */
     async run(work: (data: Value, job: Job<Value>) => unknown): Promise<void> {
+        if (typeof work !== "function" || types.isGeneratorFunction(work))
+            throw new TypeError("run() needs an ordinary or async function; a generator function would not run its jobs");
         const {signal} = this.interrupting;
         for await (const job of this) {
             await job.run((data) => new Promise((resolve, reject) => {
@@ -85,7 +93,7 @@ export class Worker<Value = unknown> {
 
     /** Supports `for await (const job of worker)`. Finish each job before the next iteration, as with {@link Queue.each}. */
     async *[Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
-        const stop = this.stopping.signal, selector = new QueueSelector<Value>(this.stores, stop, this.interrupting.signal);
+        const stop = this.stopping.signal, selector = new QueueSelector<Value>(this.stores, stop, {signal: this.interrupting.signal, releaseMs: this.releaseMs});
         this.enterLoop();
         try {
             while (!stop.aborted) {
