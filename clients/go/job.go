@@ -68,10 +68,12 @@ func (q *Queue) newListedJob(from *pbJob) *Job {
 	switch {
 	case from.Phase == pbJobPhase_JOB_PHASE_FAILED:
 		job.State = JobFailed
-	case from.DueMs == 0: // this includes a job whose lease has expired
-		job.State = JobWaiting
-	case from.Phase != pbJobPhase_JOB_PHASE_TAKEN:
+	case from.Phase == pbJobPhase_JOB_PHASE_TAKEN:
+		job.State = JobTaken
+	case from.DueMs > 0:
 		job.State = JobDelayed
+	default:
+		job.State = JobWaiting
 	}
 	return job
 }

@@ -181,6 +181,8 @@ enum execute_result run_job_get(const struct executor *executor, const struct wi
         job_message_add_details(&message, &copy.job, &copy.details, time.wall_offset_us);
         if (copy.job.phase == JOB_TAKEN) /* With the token, the caller could complete or retry the job under its worker. */
             message.job.token = 0;
+        if (copy.job.phase == JOB_TAKEN && copy.job.due_us <= time.now_us) /* Its lease has expired, so the queue counts it as waiting. */
+            message.job.phase = MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING;
         result.job = &message.job;
     }
     return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_GET, &result);

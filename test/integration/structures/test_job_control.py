@@ -70,6 +70,14 @@ class Keys(JobControlTestCase):
         self.commit("job_done", **self.job_ref(self.take()))
         self.assertEqual((self.put_unique(b"k"), self.get(key=b"k")["number"]), ((2, False), 2))
 
+    def test_job_whose_lease_has_expired_is_waiting(self):
+        self.open()
+        self.put("x")
+        self.take(lease_ms=1000)
+        wait_until(lambda: self.counts() == (1, 0, 0, 0))
+        job = self.get(number=1)
+        self.assertEqual((job["phase"], job["token"], job["due_ms"]), (WAITING, 0, 0))
+
     def test_job_whose_lease_has_expired_can_be_cancelled(self):
         self.open()
         self.put("x")

@@ -412,6 +412,8 @@ bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__Jo
     if (status != DICT_DONE)
         return status == DICT_REFUSED || report_damage(&structure, 0);
     result->job = load_value(&structure, &entry, &value) ? build_job(&state, &entry, &value) : NULL;
+    if (result->job && result->job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN && result->job->due_ms == 0) /* Its lease had expired. */
+        result->job->phase = MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING;
     return result->job;
 }
 
