@@ -97,6 +97,26 @@ class Work(unittest.TestCase):
         self.assertIn(b"could not stop in time", worker.communicate(timeout=RUN_S)[1])
         self.assertEqual(worker.returncode, 4)
 
+    def test_the_command_is_stopped_when_the_job_is_lost(self):
+        self.jobs("put", "q", "x")
+        worker = self.start_worker("q", "--count", 1, "--lease", "1s", "--", "sh", "-c", WAITER, self.release)
+        worker.stdout.readline()
+        worker.send_signal(signal.SIGSTOP)
+        wait_until(lambda: self.jobs("take", "q").returncode == 0, what="the lease to expire")
+        worker.send_signal(signal.SIGCONT)
+        self.assertIn(b"no longer belongs to this worker", worker.communicate(timeout=RUN_S)[1])
+        self.assertEqual((worker.returncode, self.states()), (0, []))
+
+    def test_a_stopped_schedule_does_not_wait_for_a_dead_node(self):
+        arguments = ("-c", self.grid.config, "--timeout", "1h", "jobs", "schedule", "q", "x", "--key", "k", "--every", "1ms")
+        schedule = self.enterContext(start(*arguments))
+        self.addCleanup(schedule.kill)
+        schedule.stdout.readline()
+        self.grid.kill()
+        self.jobs("status", "q", "--timeout", "100ms")  # meanwhile the schedule starts its next request
+        schedule.send_signal(signal.SIGTERM)
+        self.assert_exits(schedule)
+
     def test_wrong_usage(self):
         for arguments in (("q",), ("q,", "--", "true"), ("q,q", "--", "true"), ("q", "--backoff", "0.5", "--", "true"), ("q", "--lease", 0, "--", "true")):
             self.assertEqual(self.jobs("work", *arguments).returncode, 2, arguments)

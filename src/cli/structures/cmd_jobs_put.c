@@ -3,11 +3,12 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/commands.h"
-#include "cli/interrupt.h"
 #include "cli/output/output.h"
 #include "cli/structures/job_queue.h"
 #include "cli/structures/value.h"
@@ -135,11 +136,10 @@ static const struct arg_spec schedule_options[] = {
     JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
 };
 
-/** Waits for up to `ms`, which may be cut short. Returns false if SIGINT or SIGTERM has arrived. */
-static bool sleep_unless_interrupted(struct interrupt *interrupt, uint64_t ms)
+/** A schedule has nothing to clean up, and its request may be waiting for a node that is down, so it exits from the handler. */
+static void exit_on_signal(int number UNUSED)
 {
-    (void)poll(&(struct pollfd){.fd = interrupt->fd, .events = POLLIN}, 1, ms < INT_MAX ? (int)ms : INT_MAX);
-    return !interrupt_take(interrupt);
+    _exit(CLI_DONE);
 }
 
 static enum cli_exit print_added_job(const struct cli *cli, const struct put_result *result)
@@ -157,17 +157,15 @@ static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, con
     struct mcomp_value value;
     struct mcomp_error error;
     struct put_result result;
-    struct interrupt interrupt;
-    struct err err;
     if (settings->every_ns == ARG_NOT_GIVEN)
         return cli_quit(cli, CLI_USAGE, "--every is missing: give the length of the period, and a --key");
     if (check_settings(cli, settings, &value) != CLI_DONE)
         return CLI_USAGE;
-    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
-        return cli_fail_err(cli, &err);
+    (void)signal(SIGINT, exit_on_signal);
+    (void)signal(SIGTERM, exit_on_signal);
     enum cli_exit code = CLI_DONE;
     enum mcomp_status status = MCOMP_OK;
-    do {
+    while (code == CLI_DONE) {
         enum mcomp_status before = status;
         status = put_job(cli, grid, settings, value, &jobs, &result, &error);
         if (status == MCOMP_OK && result.added)
@@ -176,9 +174,11 @@ static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, con
             code = cli_fail(cli, &error, false);
         else if (status != MCOMP_OK && before == MCOMP_OK)
             cli_message(cli, "%s; trying again", error.text);
-    } while (code == CLI_DONE && sleep_unless_interrupted(&interrupt, status == MCOMP_OK ? result.next_ms : RETRY_PAUSE_MS));
+        const uint64_t pause_ms = status == MCOMP_OK ? result.next_ms : RETRY_PAUSE_MS;
+        if (code == CLI_DONE)
+            (void)poll(NULL, 0, pause_ms < INT_MAX ? (int)pause_ms : INT_MAX);
+    }
     mcomp_jobs_close(jobs);
-    interrupt_close(&interrupt);
     return code;
 }
 

@@ -21,6 +21,7 @@
 #include "cli/structures/job_process.h"
 #include "cli/structures/job_queue.h"
 #include "cli/structures/value.h"
+#include "client/structures/jobs.h"
 #include "client/structures/wait.h"
 
 #define QUEUES_MAX 64u
@@ -30,6 +31,7 @@
 #define RETURN_MS 800u       /* Time for giving the job back after that, without --timeout. With the default grace, all of it takes under 10 s. */
 #define FINAL_READS 256u     /* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
 #define RETRY_PAUSE_MS 200   /* Pause between requests to a node that is down. */
+#define LEASE_CHECK_MS 200u  /* How often a worker checks whether the renewal of its lease was refused. */
 #define NOT_FOUND_CODE 127   /* These three exit codes follow the shell convention. */
 #define NOT_EXECUTABLE_CODE 126
 #define SIGNAL_CODE 128
@@ -71,6 +73,8 @@ struct work {
     struct mcomp_jobs *queues[QUEUES_MAX];
     size_t queue_count;
     struct mcomp_worker *worker;
+    struct mcomp_job job; /* The running job, */
+    size_t queue;         /* and the index of its queue. */
 };
 
 /* ---- signals ---- */
@@ -131,14 +135,23 @@ static bool wait_for_event(int fd, short events, uint32_t timeout_ms)
     return fds[1].revents != 0;
 }
 
-/** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the grace period ends, and then discards the piece.
+/** Returns how long to wait before calling this again, or 0 if the command must stop: the grace period is over, or the worker has lost the job. */
+static uint32_t next_check_ms(const struct work *work)
+{
+    const uint32_t left_ms = mcomp_worker_time_left_ms(work->worker);
+    if (!lease_renewer_holds(&work->queues[work->queue]->renewer, &work->job))
+        return 0;
+    return left_ms < LEASE_CHECK_MS ? left_ms : LEASE_CHECK_MS;
+}
+
+/** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the command must stop, and then discards the piece.
  *  Returns false if there was no output. */
 static bool forward_stderr(const struct work *work, struct job_process *process)
 {
     char data[PIPE_BUF]; /* A writable pipe accepts this much without blocking. */
     const size_t bytes = job_process_read_stderr(process, data, sizeof data);
     for (uint32_t left_ms = 1; bytes > 0 && left_ms > 0;) {
-        left_ms = mcomp_worker_time_left_ms(work->worker);
+        left_ms = next_check_ms(work);
         if (wait_for_event(STDERR_FILENO, POLLOUT, left_ms)) {
             (void)fwrite(data, 1, bytes, stderr);
             break;
@@ -147,12 +160,12 @@ static bool forward_stderr(const struct work *work, struct job_process *process)
     return bytes > 0;
 }
 
-/** Forwards the command's standard error until it exits or the time is over. `until_ns` is a deadline, or 0 for the end of the grace period.
+/** Forwards the command's standard error until it exits or the time is over. `until_ns` is a deadline, or 0 to wait until it must stop.
  *  Returns true if the command has exited. */
 static bool wait_for_exit(const struct work *work, struct job_process *process, uint64_t until_ns)
 {
     while (!job_process_has_exited(process)) {
-        const uint32_t left_ms = until_ns ? long_wait_remaining_ms(until_ns) : mcomp_worker_time_left_ms(work->worker);
+        const uint32_t left_ms = until_ns ? long_wait_remaining_ms(until_ns) : next_check_ms(work);
         if (left_ms == 0)
             return false;
         if (wait_for_event(process->stderr_fd, POLLIN, left_ms))
@@ -165,7 +178,7 @@ static bool wait_for_exit(const struct work *work, struct job_process *process, 
 
 enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST };
 
-/** Waits until the command exits or its grace period ends. A command that had to be terminated has not done its job, whatever its exit status. */
+/** Waits until the command exits or must stop. A command that had to be terminated has not done its job, whatever its exit status. */
 static enum job_outcome supervise(const struct work *work, struct job_process *process)
 {
     const bool has_exited = wait_for_exit(work, process, 0);
@@ -218,9 +231,11 @@ static enum cli_exit report_outcome(const struct cli *cli, const char *queue, co
     return CLI_DONE;
 }
 
-static enum cli_exit run_job(const struct work *work, size_t queue, const struct mcomp_job *job)
+static enum cli_exit run_job(const struct work *work)
 {
     const struct cli *cli = work->cli;
+    const struct mcomp_job *job = &work->job;
+    const size_t queue = work->queue;
     struct job_process process;
     struct mcomp_error error;
     char reason[MCOMP_JOB_ERROR_MAX + 1] = "";
@@ -254,23 +269,21 @@ static uint32_t idle_limit_ms(const struct work_settings *settings)
     return args_ceil_ms(settings->wait_ns) < MCOMP_NO_TIMEOUT ? (uint32_t)args_ceil_ms(settings->wait_ns) : MCOMP_NO_TIMEOUT;
 }
 
-static enum cli_exit run_jobs(const struct work *work)
+static enum cli_exit run_jobs(struct work *work)
 {
-    struct mcomp_job job = {0};
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
     for (uint64_t runs = 0; code == CLI_DONE && (!work->settings->count || runs < work->settings->count); runs++) {
         const uint64_t until_ns = long_wait_deadline_ns(idle_limit_ms(work->settings));
         enum mcomp_status status;
-        size_t queue;
         do
-            status = mcomp_worker_take(work->worker, long_wait_remaining_ms(until_ns), &job, &queue, cli_timeout_ms(work->cli), &error);
+            status = mcomp_worker_take(work->worker, long_wait_remaining_ms(until_ns), &work->job, &work->queue, cli_timeout_ms(work->cli), &error);
         while (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns));
         if (status == MCOMP_CANCELLED || status == MCOMP_NOT_FOUND)
             break;
-        code = status == MCOMP_OK ? run_job(work, queue, &job) : cli_fail(work->cli, &error, false);
+        code = status == MCOMP_OK ? run_job(work) : cli_fail(work->cli, &error, false);
     }
-    mcomp_value_free(&job.value);
+    mcomp_value_free(&work->job.value);
     return code;
 }
 

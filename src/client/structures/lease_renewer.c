@@ -180,6 +180,15 @@ bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *jo
     return true;
 }
 
+bool lease_renewer_holds(struct lease_renewer *renewer, const struct mcomp_job *job)
+{
+    LOCK_GUARD(&renewer->lock);
+    for (const struct held_job *held = renewer->first; held; held = held->next)
+        if (held->job.number == job->number && held->job.token == job->token && !held->released)
+            return true;
+    return false;
+}
+
 void lease_renewer_set_done(struct lease_renewer *renewer, const struct mcomp_job *job, bool is_done)
 {
     LOCK_GUARD(&renewer->lock);

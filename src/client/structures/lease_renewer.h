@@ -38,6 +38,9 @@ MUST_CHECK enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer
 /** Starts renewing the lease of a job that was just taken. Returns false if out of memory. */
 bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms);
 
+/** Returns true while the job's lease is being renewed. That ends when the node refuses a renewal because the program has lost the job. */
+bool lease_renewer_holds(struct lease_renewer *renewer, const struct mcomp_job *job);
+
 /** Records a job's new lease length. A lease of 0 stops its renewal. */
 void lease_renewer_update(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms);
 
