@@ -591,6 +591,18 @@ export class Grid extends EventEmitter {
         return new Regions(this, this.context, this.timeoutMs, options);
     }
 
+    /** @internal Returns how many pages were ever written in each cell of a page-aligned range on one node, or undefined if the node refuses to tell. */
+    async countWrittenPages(address: bigint, length: bigint, cellBytes: bigint, options: CallOptions): Promise<readonly number[] | undefined> {
+        const node = Number(address / this.config.segmentSize), take = ({pagesWritten}: ResultOf<"map">) => pagesWritten;
+        try {
+            return (await this.ask(node, {case: "map", value: {address, length, cellBytes}}, "map", take, options)).value;
+        } catch (error) {
+            if (error instanceof McompError && (error.status === "UNIMPLEMENTED" || error.status === "PERMISSION_DENIED"))
+                return undefined;
+            throw error;
+        }
+    }
+
     /** @internal Errors: as {@link nodeStatus}. */
     async renewEpoch(node: number, options: CallOptions): Promise<void> {
         const take = ({regionEpoch}: ResultOf<"newRegionEpoch">) => regionEpoch;

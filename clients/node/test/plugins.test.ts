@@ -104,16 +104,16 @@ describe("plug-ins", () => {
 
     test("the Keyv store expires entries in the node, and keeps namespaces apart", shared(async (grid) => {
         const pages = grid.dict("pages"), open = (options: object) => new (loadKeyv())({store: newKeyvStore(pages), throwOnErrors: true, ...options});
-        const shop = open({namespace: "shop", useKeyPrefix: false}), nested = open({namespace: "shop:eu"});
+        const shop = open({namespace: "shop", useKeyPrefix: false}), others = ["shop:eu", "shop::x", "shop:", "shop%3A"].map((namespace) => open({namespace}));
         assert.deepEqual(await shop.setMany([{key: "a", value: 1, ttl: HOUR}, {key: "b", value: 2}, {key: "b", value: 3, ttl: HOUR}]), [true, true, true]);
         await shop.set("over", 4, -1);
         await until(async () => await pages.count() === 2);
         assert.deepEqual([await shop.get(["b", "c", "a"]), await shop.hasMany(["b", "c"])], [[3, undefined, 1], [true, false]]);
         assert.equal(Math.ceil((await pages.ttlMs("shop::b"))! / HOUR), 1);
-        await nested.set("a", 5);
+        await Promise.all(others.map((other, i) => other.set("a", i, Number.MAX_SAFE_INTEGER)));
         await shop.setMany(Array.from({length: 2500}, (_, i) => ({key: `key ${i}`, value: i})));
         await shop.clear();
-        assert.deepEqual([await pages.count(), await nested.get("a")], [1, 5]);
+        assert.deepEqual([await pages.count(), await Promise.all(others.map((other) => other.get("a")))], [4, [0, 1, 2, 3]]);
         await open({namespace: undefined}).clear();
         assert.equal(await pages.count(), 0);
     }));

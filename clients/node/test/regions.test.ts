@@ -240,3 +240,19 @@ describe("regions", () => {
         assert.equal((await failure(grid.growRegion("dict/words", 20 << 20))).status, "RESOURCE_EXHAUSTED");
     }));
 });
+
+test("the search for free space reads only what was written", () => TestGrid.withClient({nodes: 2, segment_size: 16 << 20}, async (grid) => {
+    const mib = 1n << 20n, regions = grid["names"]({}), read = grid.read.bind(grid);
+    let reads = 0;
+    grid.read = (...parameters) => {
+        reads++;
+        return read(...parameters);
+    };
+    assert.deepEqual([await regions["findUsed"](5n, 30n * mib + 7n), reads], [30n * mib + 7n, 0]);
+    await grid.write(2n * mib, Buffer.alloc(8)); // written, but still zero
+    for (const address of [30n * mib + 6n, 16n * mib, 16n * mib - 1n, mib, 5n]) {
+        await grid.write(address, Buffer.of(1));
+        assert.equal(await regions["findUsed"](5n, 30n * mib + 7n), address);
+    }
+    assert.equal(await regions["findUsed"](6n, mib), mib);
+}));

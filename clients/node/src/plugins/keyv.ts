@@ -4,14 +4,16 @@ import {EventEmitter} from "node:events";
 import type {Dictionary} from "../index.js";
 
 const CLEAR_KEYS = 1000; // keys that clear() removes in one call
+const CENTURY_MS = 100 * 365 * 86400000; // nodes refuse a much longer expiry
 
 /** Keyv accepts any number as a time to live. An entry whose time is already over expires at once. */
 function toExpireMs(ttl: number | undefined): number | undefined {
-    return ttl && ttl < Infinity ? Math.max(1, ttl) : undefined;
+    return ttl && ttl < Infinity ? Math.min(Math.max(1, ttl), CENTURY_MS) : undefined;
 }
 
+/** Escapes colons, so that no namespace's prefix is the start of another's. */
 function prefixOf(namespace: string | undefined): string {
-    return namespace ? `${namespace}::` : "";
+    return namespace ? `${namespace.replace(/[%:]/g, encodeURIComponent)}::` : "";
 }
 
 /** Keeps the entries of one Keyv in a dictionary or cache: `new Keyv({store: new KeyvMcomp(grid.cache("pages"))})`. */

@@ -31,6 +31,11 @@ export interface NewRegion {
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
+const MAP_CHUNKS = 1024n; // chunks in one request for a node's map of written pages
+
+function least(...values: bigint[]): bigint {
+    return values.reduce((a, b) => (a < b ? a : b));
+}
 
 function isInUse({state}: Entry): boolean {
     return state === State.IN_USE;
@@ -298,7 +303,7 @@ export class Regions {
             const end = endOf(entry);
             await this.renewEpochs(entry.address, end);
             for (let at = await this.findUsed(entry.address, end); at < end;) {
-                const length = [maxChunk, end - at, k - at % k].reduce((a, b) => (a < b ? a : b));
+                const length = least(maxChunk, end - at, k - at % k);
                 const result = await this.grid.transaction().compare(directory.addressOf(entry.slot), encodeEntry(entry).subarray(0, ID_BYTES))
                     .write(at, Buffer.alloc(Number(length))).commit(this.options);
                 at = result.committed ? await this.findUsed(at + length, end) : end; // on failure, another client has finished clearing
@@ -320,10 +325,22 @@ export class Regions {
 
     // ---- scanning for data ----
 
-    /** Returns the address of the first non-zero byte, or `end` if there is none. */
-    private findUsed(from: bigint, end: bigint): Promise<bigint> {
+    /** Returns the address of the first non-zero byte, or `end` if there is none. Reads only the chunks that have ever been written. */
+    private async findUsed(from: bigint, end: bigint): Promise<bigint> {
         const zeros = Buffer.alloc(SCAN_BYTES); // one bulk comparison is much faster than testing each byte
-        return this.scan(from, end, (data) => (data.equals(zeros.subarray(0, data.length)) ? -1 : data.findIndex((byte) => byte !== 0)));
+        const findNonZero = (data: Buffer) => (data.equals(zeros.subarray(0, data.length)) ? -1 : data.findIndex((byte) => byte !== 0));
+        const chunk = BigInt(SCAN_BYTES), k = this.context.segmentSize;
+        for (let at = from; at < end;) {
+            const first = at / PAGE * PAGE, until = least(end, (at / k + 1n) * k, first + MAP_CHUNKS * chunk);
+            const written = until - at > chunk ? await this.grid.countWrittenPages(first, roundUp(until, PAGE) - first, chunk, this.options) : undefined;
+            for (let index = 0; at < until; index++) {
+                const next = least(until, first + BigInt(index + 1) * chunk), used = written?.[index] === 0 ? next : await this.scan(at, next, findNonZero);
+                if (used < next)
+                    return used;
+                at = next;
+            }
+        }
+        return end;
     }
 
     /** Returns the start of the first run of zero pages that covers the full pages of `length`, or `end` if there is none. Shorter gaps could not hold the

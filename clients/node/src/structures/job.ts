@@ -220,8 +220,8 @@ export class Job<Value = unknown> {
     }
 }
 
-/** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends with an error is released without spending an
- *  attempt. */
+/** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends with an error is released without
+ *  spending an attempt. */
 export async function takeJob<Value>(store: QueueStore, {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions, worker?: Interruption)
     : Promise<Job<Value> | undefined> {
     if (!(waitMs >= 0))

@@ -93,7 +93,8 @@ export class Worker<Value = unknown> {
 
     /** Supports `for await (const job of worker)`. Finish each job before the next iteration, as with {@link Queue.each}. */
     async *[Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
-        const stop = this.stopping.signal, selector = new QueueSelector<Value>(this.stores, stop, {signal: this.interrupting.signal, releaseMs: this.releaseMs});
+        const stop = this.stopping.signal;
+        const selector = new QueueSelector<Value>(this.stores, stop, {signal: this.interrupting.signal, releaseMs: this.releaseMs});
         this.enterLoop();
         try {
             while (!stop.aborted) {
