@@ -73,6 +73,16 @@ describe("dictionaries", () => {
         assert.ok((await dict.get("n"))! > 20);
     }));
 
+    test("queue a program's updates of one key, also behind one that fails or is cancelled", shared(async (grid) => {
+        let calls = 0;
+        const increment = (signal?: AbortSignal) => grid.dict<number>("d").update("n", (value = 0) => {
+            assert.notEqual(++calls, 3);
+            return value + 1;
+        }, {signal});
+        const results = await Promise.allSettled(Array.from({length: 30}, (_, i) => increment(i === 1 ? AbortSignal.abort() : undefined)));
+        assert.deepEqual([results.filter(({status}) => status === "rejected").length, calls, await grid.dict("d").get("n")], [2, 29, 28]);
+    }));
+
     test("report a failed version check as such in a transaction", shared(async (grid) => {
         const dict = grid.dict("d"), jobs = grid.jobs("q");
         await dict.set("a", 1);

@@ -2,35 +2,16 @@
 // Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that is split or spans several nodes.
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
-import {fail, hasStatus, McompError, type Why} from "../base/errors.js";
+import {fail, hasStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
-import {Call, type CallOptions, checkTimeout} from "../conn/call.js";
+import {type CallOptions, checkTimeout} from "../conn/call.js";
 import type {OpenPartResult} from "../gen/mcomp_pb.js";
 import {hasEntry} from "../regions/directory.js";
 import type {GridAccess, StructureSpec} from "./access.js";
+import {waitUntilSettled} from "./long_poll.js";
 import {type Opened, Opener, type PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {BLOCK_BYTES, growRegion, LENGTH_MIN} from "./placement.js";
-
-/** Waits until another call has opened a structure, or has failed to. */
-class OpeningWait extends Call<void> {
-    constructor(context: Context, signal: AbortSignal | undefined, ms: number, private readonly name: string, private readonly done: Promise<unknown>) {
-        super(context, {signal}, ms);
-    }
-
-    protected begin(): void {
-        const onSettled = () => this.isUnderWay() && this.succeed();
-        this.done.then(onSettled, onSettled);
-    }
-
-    protected onTime(): void {
-        this.fail({status: "DEADLINE_EXCEEDED", text: `timed out waiting for another call to open ${this.name}; nothing was changed`});
-    }
-
-    cancel(why: Why): void {
-        this.fail(why);
-    }
-}
 
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
@@ -108,7 +89,8 @@ export abstract class BackingRegions {
                 await this.opening.done;
             } else {
                 const waitMs = timeoutMs === opening.timeoutMs ? Infinity : Math.max(1, deadline - now());
-                await new OpeningWait(context, options.signal, waitMs, this.name, opening.done).run();
+                await waitUntilSettled(context, opening.done, waitMs, options.signal,
+                    {status: "DEADLINE_EXCEEDED", text: `timed out waiting for another call to open ${this.name}; nothing was changed`});
                 if (!opening.signal?.aborted && timeoutMs <= opening.timeoutMs)
                     await opening.done;
             }

@@ -13,6 +13,7 @@ import type {DictionaryStore} from "./entries.js";
 import {pause} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
 import {type StepOp, StepRefusedError} from "./structure.js";
+import {queueUpdate} from "./update_queue.js";
 import {decode, decodeText, encode, encodeInPlace, encodeText, isAscii} from "./values.js";
 
 const UPDATE_PAUSE_MS = 1, UPDATE_PAUSE_MAX_MS = 50; // first and longest pause between the attempts of update()
@@ -264,17 +265,20 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     /** Replaces a value with the result of `change`, which gets undefined if the key does not exist. Returns the new value. If another client changes the entry
-     *  meanwhile, `change` is called again. The entry keeps its expiry unless `expireMs` is given. Errors: ABORTED if conflicts last until the timeout. */
+     *  meanwhile, `change` is called again. The entry keeps its expiry unless `expireMs` is given. A grid handle's updates of one key run one
+     *  after another, so `change` must not update the same key. Errors: ABORTED if conflicts last until the timeout. */
     async update(key: K, change: (value: Value | undefined) => Value | PromiseLike<Value>, options: ExpireOptions = {}): Promise<Value> {
         const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options, deadline = now() + checkTimeout(timeoutMs);
-        for (let attempts = 1; ; attempts++) {
-            const entry = await this.entry(key, options), value = await change(entry?.value);
-            if (await this.set(key, value, {timeoutMs, signal, expireMs, ifVersion: entry?.version ?? 0n, keepExpiry: entry && expireMs === undefined}))
-                return value;
-            if (now() >= deadline)
-                throw fail("ABORTED", `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`);
-            await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
-        }
+        return await queueUpdate(this.store.access.context, this.store.name, encodeKey(this.store, key), timeoutMs, signal, async () => {
+            for (let attempts = 1; ; attempts++) {
+                const entry = await this.entry(key, options), value = await change(entry?.value);
+                if (await this.set(key, value, {timeoutMs, signal, expireMs, ifVersion: entry?.version ?? 0n, keepExpiry: entry && expireMs === undefined}))
+                    return value;
+                if (now() >= deadline)
+                    throw fail("ABORTED", `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`);
+                await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
+            }
+        });
     }
 
     /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the value. */

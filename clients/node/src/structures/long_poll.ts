@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Long polling for workers and log readers. One wait consists of many requests, and survives outages.
 import {setTimeout as sleep} from "node:timers/promises";
-import {now} from "../base/context.js";
+import {type Context, now} from "../base/context.js";
 import {hasStatus, type Why} from "../base/errors.js";
-import {Call} from "../conn/call.js";
+import {Call, type CallOptions} from "../conn/call.js";
 import type {GridAccess} from "./access.js";
 
 /** Longest time that a node waits in one request. */
@@ -40,6 +40,31 @@ class Pause extends Call<void> {
     cancel(why: Why): void {
         this.fail(why);
     }
+}
+
+/** A call that sends nothing, and succeeds when a promise settles. */
+class SettleWait extends Call<void> {
+    constructor(context: Context, options: CallOptions, private readonly promise: Promise<unknown>, private readonly timeout: Why) {
+        super(context, options, Infinity);
+    }
+
+    protected begin(): void {
+        const onSettled = () => this.isUnderWay() && this.succeed();
+        this.promise.then(onSettled, onSettled);
+    }
+
+    protected onTime(): void {
+        this.fail(this.timeout);
+    }
+
+    cancel(why: Why): void {
+        this.fail(why);
+    }
+}
+
+/** Waits until a promise is fulfilled or rejected. Errors: `timeout` after `timeoutMs`; CANCELLED as soon as the signal fires or the grid is closed. */
+export function waitUntilSettled(context: Context, promise: Promise<unknown>, timeoutMs: number, signal: AbortSignal | undefined, timeout: Why): Promise<void> {
+    return new SettleWait(context, {timeoutMs, signal}, promise, timeout).run();
 }
 
 /** Sleeps for any number of milliseconds. Errors: CANCELLED as soon as the signal fires or the grid is closed. */
