@@ -276,7 +276,9 @@ class Signals(Base):
         return process
 
     def expect(self, process, line):
-        self.assertTrue(select.select([process.stdout], [], [], PATIENCE_S)[0], f"no line {line!r}")
+        output = select.poll()  # select() cannot wait for descriptors above 1023
+        output.register(process.stdout, select.POLLIN)
+        self.assertTrue(output.poll(1000 * PATIENCE_S), f"no line {line!r}")
         self.assertEqual(process.stdout.readline().decode(), line + "\n")
 
     def finish(self, process, output="", status=0):
