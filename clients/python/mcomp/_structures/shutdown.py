@@ -197,19 +197,19 @@ def wake_monitor() -> None:
 def interrupt_main_thread() -> None:
     """Has the main thread call on_interrupt_signal() of each loop, even if it is blocked in a system call."""
     monitor, ident = _state.monitor, threading.main_thread().ident
-    if monitor is not None and INTERRUPT_SIGNAL in monitor.previous and ident is not None:
+    if sys.platform != "win32" and monitor is not None and INTERRUPT_SIGNAL in monitor.previous and ident is not None:
         signal.pthread_kill(ident, INTERRUPT_SIGNAL)
 
 
 def _before_fork() -> None:
     """Blocks the stop signals. Until it has restored the handlers, a child would pass its own signals to the parent's monitor, and survive them."""
-    if _state.monitor is not None:
+    if sys.platform != "win32" and _state.monitor is not None:
         _state.fork_masks[threading.get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
 
 def _after_fork() -> None:
     mask = _state.fork_masks.pop(threading.get_ident(), None)
-    if mask is not None:
+    if sys.platform != "win32" and mask is not None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
