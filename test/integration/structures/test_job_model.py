@@ -48,7 +48,7 @@ class RandomTransactions(JobQueueTestCase):
         steps = []
         held = [number for number, job in model.jobs.items() if job["phase"] != WAITING]
         for number in rng.sample(held, min(len(held), rng.randrange(3))):
-            job = self.job_ref(self.get(number=number))
+            job = self.taken[number] if model.jobs[number]["phase"] == TAKEN else self.job_ref(self.get(number=number))
             steps.append(("job_done", job) if rng.random() < .3 else ("job_retry", {**job, "error": b"e" * rng.choice((0, 10, 1000))}))
         keys = [b"%d" % rng.randrange(150) * 20 for _ in range(2)]
         for _ in range(rng.randrange(1, 5)):
@@ -81,11 +81,14 @@ class RandomTransactions(JobQueueTestCase):
         self.connection, self.part = self.connect(), {"address": 64 * KIB, "length": 15 * MIB}
         self.call_ok("open_part", part=self.part, jobs={"attempts": 1})
         rng, model = random.Random(1), Model()
+        self.taken = {}  # by number: the job with its token, which a lookup does not reveal
         for _ in range(case.scale(8, 2)):
             for _ in range(150):
                 model = self.run_transaction(model, self.random_steps(rng, model))
                 if any(job["phase"] == WAITING for job in model.jobs.values()):
-                    number = self.take(lease_ms=HOUR_MS)["number"]
+                    job = self.take(lease_ms=HOUR_MS)
+                    number = job["number"]
+                    self.taken[number] = self.job_ref(job)
                     model.jobs[number] = {**model.jobs[number], "phase": TAKEN}
             self.grid.cut_power(0)
             self.grid.start(0)
