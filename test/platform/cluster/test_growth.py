@@ -32,7 +32,8 @@ class Growth(unittest.TestCase):
             for _ in range(ADDED):
                 cluster.add_node()
             cluster.up()
-            wait_until(lambda: [node["state"] for node in cluster.status()] == ["up"] * (NODES + ADDED), what="six nodes")
+            all_up = b"%d of %d nodes up" % (NODES + ADDED, NODES + ADDED)
+            wait_until(lambda: all_up in cluster.mcomp("status", check=False).stdout, what="six nodes")  # It fails while a node is joining.
             fair_share = DICTIONARIES * KEYS // (NODES + ADDED)
             wait_until(lambda: min(self.entries_by_node(cluster)[NODES:]) >= fair_share // 3, what="a share of the entries on each added node")
 
