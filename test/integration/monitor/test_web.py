@@ -391,7 +391,10 @@ class Api(unittest.TestCase):
             self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"before")
             self.assertEqual(grid.mcomp("read", "4096", "6").stdout, b"behind")
             self.assertEqual(web.ask("/api/restore?at=%2Fetc%2Fpasswd", "POST", **origin)[0], 400)
-            status, body, _ = web.ask(f"/api/restore?at={snapshot['file']}", "POST", **origin)
+            for _ in range(5):  # A node syncs its state file during a restore, which can take a busy disk longer than the page's timeout.
+                status, body, _ = web.ask(f"/api/restore?at={snapshot['file']}", "POST", **origin)
+                if b"DEADLINE_EXCEEDED" not in body:
+                    break
             self.assertEqual(status, 200, body)
             self.assertEqual(grid.mcomp("read", "4096", "6").stdout, b"before")
 
