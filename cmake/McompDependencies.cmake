@@ -17,6 +17,7 @@ mcomp_pkg(ZSTD libzstd libzstd-dev)
 mcomp_pkg(CURSES ncursesw libncurses-dev)
 mcomp_pkg(PNG libpng libpng-dev)
 mcomp_pkg(MICROHTTPD libmicrohttpd libmicrohttpd-dev)
+mcomp_pkg(NGHTTP2 libnghttp2 libnghttp2-dev)
 
 # libev has no pkg-config file.
 find_path(LIBEV_INCLUDE ev.h)

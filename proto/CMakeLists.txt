@@ -13,3 +13,20 @@ target_include_directories(mcomp_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}
 target_compile_options(mcomp_proto PRIVATE -fvisibility=hidden)
 target_link_libraries(mcomp_proto PUBLIC PkgConfig::PROTOBUF_C)
 install(FILES mcomp.proto snapshot.proto DESTINATION ${CMAKE_INSTALL_DATADIR}/mcomp/proto)
+install(FILES mcomp/api/v1/api.proto DESTINATION ${CMAKE_INSTALL_DATADIR}/mcomp/proto/mcomp/api/v1)
+
+# The gRPC services of mcompd. Each gets C messages, and its descriptor as a list of bytes for reflection.
+set(services mcomp/api/v1/api)
+foreach(path ${services})
+  get_filename_component(name ${path} NAME)
+  set(made ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.c ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.h ${CMAKE_CURRENT_BINARY_DIR}/${name}.descriptor.inc)
+  add_custom_command(
+    OUTPUT ${made}
+    COMMAND ${CMAKE_COMMAND} -DPROTOC_C=${PROTOC_C} -DROOT=${CMAKE_CURRENT_SOURCE_DIR} -DPROTO=${path}.proto -P ${PROJECT_SOURCE_DIR}/cmake/CompileService.cmake
+    DEPENDS ${path}.proto ${PROJECT_SOURCE_DIR}/cmake/CompileService.cmake
+    VERBATIM)
+  list(APPEND generated_services ${made})
+endforeach()
+add_library(mcomp_services STATIC ${generated_services})
+target_include_directories(mcomp_services SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
+target_link_libraries(mcomp_services PUBLIC PkgConfig::PROTOBUF_C)

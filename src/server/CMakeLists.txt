@@ -11,10 +11,13 @@ set(recovery_client decide.c describe.c local_snapshots.c other_process.c partia
 list(TRANSFORM recovery_client PREPEND recovery/)
 mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 
-mcomp_part(server . conn council join journal migration monitor recovery replication request structures structures/long_value txn
+mcomp_part(server . conn council gateway gateway/http2 gateway/methods join journal migration monitor recovery replication request structures structures/long_value txn
   EXCEPT main.c ${recovery_client}
   LINK mcomp_daemon mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_txn mcomp_locks mcomp_snapshot mcomp_recovery mcomp_council
-    mcomp_consensus mcomp_client PkgConfig::MICROHTTPD)
+    mcomp_consensus mcomp_client mcomp_services PkgConfig::MICROHTTPD PkgConfig::NGHTTP2)
+# protoc-c initializes a oneof whose first field is bytes with {0}.
+file(GLOB_RECURSE gateway_sources CONFIGURE_DEPENDS gateway/*.c)
+set_source_files_properties(${gateway_sources} PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
 add_executable(mcompd main.c)
 target_link_libraries(mcompd PRIVATE mcomp_server mcomp_flags)
 install(TARGETS mcompd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -165,6 +165,23 @@ mcomp_integration_test(surroundings 1800 address)
 mcomp_integration_test(limits 1800)
 mcomp_integration_test(names 1800 address)
 
+# The gateway's tests also need the Python library of gRPC.
+# mcomp_integration_test(grpc_transport 1800)
+
+# mcomp_integration_test(grpc_bytes 1800)
+
+# mcomp_integration_test(grpc_rights 1800)
+
+# mcomp_integration_test(grpc_snapshots 1800)
+
+# mcomp_integration_test(grpc_dictionaries 1800)
+
+# mcomp_integration_test(grpc_jobs 1800)
+
+# mcomp_integration_test(grpc_locks 1800)
+
+# mcomp_integration_test(grpc_transact 1800)
+
 # mcomp_some_integration_tests(NAME FILE TLS WORDS...): runs the tests of test_FILE.py whose names contain one of the words, as integration-NAME.
 function(mcomp_some_integration_tests name file tls)
   list(TRANSFORM ARGN PREPEND "-k")

@@ -1,0 +1,24 @@
+# SPDX-License-Identifier: Apache-2.0
+# usage: cmake -DPROTOC_C=PROGRAM -DROOT=DIRECTORY -DPROTO=PATH/NAME.proto -P CompileService.cmake
+#
+# Writes NAME.pb-c.c, NAME.pb-c.h and NAME.descriptor.inc to the current directory.
+get_filename_component(name ${PROTO} NAME_WE)
+
+# protobuf-c's strings end at the first NUL, which a key may contain. So its code is generated from a copy in which each string is bytes. The two have the
+# same encoding. protobuf-c's own services are not used.
+file(READ ${ROOT}/${PROTO} text)
+string(REGEX REPLACE "(\n +(repeated )?)string " "\\1bytes " text "${text}")
+string(REGEX REPLACE "\nservice [A-Za-z]+ {(\n [^\n]*|\n)*\n}" "" text "${text}")
+file(WRITE ${name}.proto "${text}")
+execute_process(COMMAND ${PROTOC_C} --c_out=. ${name}.proto RESULT_VARIABLE failed)
+
+# The original file's FileDescriptorSet, as the elements of a C array.
+if(NOT failed)
+  execute_process(COMMAND ${PROTOC_C} --proto_path=${ROOT} --descriptor_set_out=${name}.descriptor ${PROTO} RESULT_VARIABLE failed)
+endif()
+if(failed)
+  message(FATAL_ERROR "cannot compile ${PROTO}")
+endif()
+file(READ ${name}.descriptor bytes HEX)
+string(REGEX REPLACE "(..)" "0x\\1,\n" bytes "${bytes}")
+file(WRITE ${name}.descriptor.inc "${bytes}")

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/gateway/methods/methods.h"
+
+#include <string.h>
+
+#include "api.pb-c.h"
+
+#define GRID(Name, name, flags) {"/mcomp.api.v1.GridService/" #Name, &mcomp__api__v1__##name##_request__descriptor, handle_##name, flags}
+
+static const struct method methods[] = {
+    // GRID(Read, read, 0),
+    // GRID(Write, write, 0),
+    // GRID(GetGrid, get_grid, 0),
+
+    // GRID(TakeSnapshot, take_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+    // GRID(ListSnapshots, list_snapshots, 0),
+    // GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+
+    // GRID(Get, get, 0),
+    // GRID(Put, put, 0),
+    // GRID(Delete, delete, 0),
+    // GRID(Increment, increment, 0),
+    // GRID(SetTtl, set_ttl, 0),
+    // GRID(Scan, scan, 0),
+    // GRID(Clear, clear, 0),
+    // GRID(RateLimit, rate_limit, 0),
+
+    // GRID(PutJob, put_job, 0),
+    // GRID(TakeJob, take_job, 0),
+    // GRID(RenewJob, renew_job, 0),
+    // GRID(FinishJob, finish_job, 0),
+    // GRID(RetryJob, retry_job, 0),
+    // GRID(GetJob, get_job, 0),
+    // GRID(CancelJob, cancel_job, 0),
+    // GRID(ListJobs, list_jobs, 0),
+    // GRID(RetryFailedJobs, retry_failed_jobs, METHOD_NO_DEFAULT_DEADLINE),
+    // GRID(DeleteFailedJobs, delete_failed_jobs, METHOD_NO_DEFAULT_DEADLINE),
+
+    // GRID(AppendLog, append_log, 0),
+    // GRID(ReadLog, read_log, 0),
+
+    // GRID(Transact, transact, 0),
+
+    // GRID(Batch, batch, 0),
+
+    // GRID(AcquireLock, acquire_lock, 0),
+    // GRID(RenewLock, renew_lock, 0),
+    // GRID(ReleaseLock, release_lock, 0),
+    // GRID(WatchLock, watch_lock, 0),
+
+    // GRID(CreateResource, create_resource, 0),
+    // GRID(DescribeResource, describe_resource, 0),
+    // GRID(DropResource, drop_resource, 0),
+    {0},
+};
+
+const struct method *method_find(const char *path)
+{
+    for (const struct method *method = methods; method->path; method++)
+        if (strcmp(method->path, path) == 0)
+            return method;
+    return NULL;
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** A per-user cache of open regions, dictionaries, queues, logs and lock addresses.
+ *
+ *  libmcomp opens and refreshes these only with blocking calls, so the gateway runs them on worker threads. Calls that need the same name share one. A name
+ *  that does not exist is never cached. For the gateway's thread only. */
+#ifndef SERVER_GATEWAY_RESOURCES_H
+#define SERVER_GATEWAY_RESOURCES_H
+
+#include "mcomp_jobs.h"
+#include "mcomp_log.h"
+#include "mcomp_region.h"
+#include "server/gateway/rpc.h"
+
+enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG, RESOURCE_LOCK };
+
+/** An open resource. It stays open until all calls that obtained it have finished. */
+struct resource {
+    enum resource_kind kind;
+    const char *name;
+    union {
+        struct mcomp_region *region;
+        struct mcomp_dict *dict; /* a dictionary or a cache */
+        struct mcomp_jobs *jobs;
+        struct mcomp_log *log;
+        uint64_t lock_address;
+    };
+};
+
+/** Receives the resource, or NULL if it does not exist and was not to be created. */
+typedef void resource_callback(void *arg, struct resource *resource);
+
+/** Obtains a resource, and with `create` creates it with the default settings if needed. Calls `ready`, possibly before it returns. On an error, such as an
+ *  invalid name, it fails the call as rpc_fail() does instead, so the call must have nothing else in flight. */
+void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name, bool create, resource_callback *ready, void *arg);
+
+/** Handles an operation that was refused, and did nothing, because its resource is full, has grown, has moved or was dropped. Grows or reopens the resource,
+ *  and continues like resource_open(), so that `ready` can resubmit. Repeated refusals are paced, and fail the call at its deadline. */
+void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, resource_callback *ready, void *arg);
+
+#endif
