@@ -8,6 +8,10 @@
 /** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Errors: RESOURCE_EXHAUSTED, UNAVAILABLE. */
 MUST_CHECK enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue **queue, struct mcomp_error *error);
 
+/** Ends the calls early that were submitted with this callback argument. Each calls back from a later run of the queue. A transaction or step gets its true
+ *  outcome, for which its node must answer: OK if it had committed. Any other call fails with CANCELLED; a request that it has sent stays at its node. */
+void queue_interrupt_call(struct mcomp_queue *queue, const void *arg);
+
 /* ---- pool.c ---- */
 
 void pool_close(struct mcomp *grid);
@@ -36,6 +40,9 @@ void attempts_expedite(struct mcomp_queue *queue);
 /** Ends the queue's transactions early, such as a take that waits for a job. Unlike after mcomp_queue_cancel(), each callback still gets the true outcome:
  *  OK if the node had committed. */
 void transact_interrupt(struct mcomp_queue *queue);
+
+/** Like transact_interrupt(), for one transaction. */
+void run_interrupt(struct txn_run *run);
 
 /* ---- run.c ---- */
 

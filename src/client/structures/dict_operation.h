@@ -48,6 +48,9 @@ MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_requ
 MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                              mcomp_callback callback, void *arg, struct mcomp_error *error);
 
+/** Given an operation's callback and argument, returns the argument that its caller passed. dict_send_async() substitutes its own. */
+const void *dict_caller_arg(mcomp_callback callback, const void *arg);
+
 /* ---- values ---- */
 
 /** Copies a value into the caller's struct, reusing its buffer if possible. Returns false if out of memory. */

@@ -271,6 +271,11 @@ static void on_request_done(void *arg, const struct mcomp_completion *completion
     callback(arg, &result);
 }
 
+const void *dict_caller_arg(mcomp_callback callback, const void *arg)
+{
+    return callback == on_request_done ? ((const struct dict_request *)arg)->arg : arg;
+}
+
 enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                   mcomp_callback callback, void *arg, struct mcomp_error *error)
 {

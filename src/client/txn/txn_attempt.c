@@ -153,7 +153,7 @@ void attempts_release_lines(struct mcomp_queue *queue)
         end_turn(attempt);
 }
 
-static void hurry(struct txn_attempt *attempt)
+void attempt_expedite(struct txn_attempt *attempt)
 {
     attempt->coordinator.vote_end_ns = 0; /* what is not sent will never be */
     op_set_deadline(attempt->op, 0);
@@ -163,7 +163,7 @@ void attempts_expedite(struct mcomp_queue *queue)
 {
     struct txn_attempt *attempt;
     for (size_t i = 0; (attempt = next_attempt(queue, &i));)
-        hurry(attempt);
+        attempt_expedite(attempt);
 }
 
 void attempts_close(struct mcomp_queue *queue)
@@ -199,7 +199,7 @@ static void out_of_memory(struct op *op)
         return; /* what is sent now is sent again */
     run_set_error(attempt->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
     attempt->run->refused = true;
-    hurry(attempt);
+    attempt_expedite(attempt);
 }
 
 static void send_vote(struct txn_attempt *attempt, uint32_t index, enum txn_message message)

@@ -120,6 +120,9 @@ bool attempt_adopt(struct txn_run *run, struct piece *piece);
 /** Drops the attempt's references to the user's buffers, so that it can continue after the user has the result. */
 void attempt_detach(struct txn_attempt *attempt);
 
+/** Makes the next run of the queue resolve the attempt's outcome. Votes that have not been sent never will be. */
+void attempt_expedite(struct txn_attempt *attempt);
+
 /** Abandons all attempts of a queue. */
 void attempts_close(struct mcomp_queue *queue);
 

@@ -152,16 +152,22 @@ void transact_resume_unblocked(struct mcomp_queue *queue)
     }
 }
 
+void run_interrupt(struct txn_run *run)
+{
+    run_set_error(run, MCOMP_NO_NODE, MCOMP_CANCELLED, "the transaction was interrupted");
+    run->refused = true;
+    if (run->state == RUN_ATTEMPTING)
+        attempt_expedite(run->attempt);
+    else
+        op_set_deadline(run->op, 0);
+}
+
 void transact_interrupt(struct mcomp_queue *queue)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (!op->used || op->role != &role_run)
-            continue;
-        run_set_error(op->run, MCOMP_NO_NODE, MCOMP_CANCELLED, "the transaction was interrupted");
-        op->run->refused = true;
-        if (op->run->state != RUN_ATTEMPTING)
-            op_set_deadline(op, 0);
+        if (op->used && op->role == &role_run)
+            run_interrupt(op->run);
     }
     attempts_expedite(queue);
 }
@@ -222,6 +228,8 @@ static void try(struct txn_run *run)
 /** Try a run that waits, unless it still does so with reason: a session is coming. Else nobody would ever wake it. Returns whether it has begun. */
 static bool try_waiting(struct mcomp_queue *queue, struct txn_run *run)
 {
+    if (run->refused) /* it was interrupted, and its timer is about to end it */
+        return false;
     bool has_all = has_lanes(queue, run);
     if (!has_all && retry_ns(queue, run) == NEVER)
         return false;
@@ -598,7 +606,8 @@ void run_on_deadline(struct op *op, bool cancelled)
         if (execute_become_attempt(run, false))
             attempt_on_deadline(run->attempt->op, false);
     } else if (run->state == RUN_WAITING_FOR_LANES) {
-        explain_waiting(run);
+        if (!run->refused)
+            explain_waiting(run);
         stop_waiting(run);
         finish(run, run->error.code == MCOMP_ABORTED ? MCOMP_TXN_CONFLICT : MCOMP_TXN_NOT_DONE);
     } else if (run->txn->share_count == 0) {
