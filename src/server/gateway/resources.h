@@ -2,7 +2,8 @@
 /** A per-user cache of open regions, dictionaries, queues, logs and lock addresses.
  *
  *  libmcomp opens and refreshes these only with blocking calls, so the gateway runs them on worker threads. Calls that need the same name share one. A name
- *  that does not exist is never cached. For the gateway's thread only. */
+ *  that does not exist is never cached, and neither is the address of a lock, since no node would notice that it is stale. Blocking calls on
+ *  a cached handle never recreate a dropped resource: they fail with NOT_FOUND. For the gateway's thread only. */
 #ifndef SERVER_GATEWAY_RESOURCES_H
 #define SERVER_GATEWAY_RESOURCES_H
 
@@ -10,6 +11,8 @@
 #include "mcomp_log.h"
 #include "mcomp_region.h"
 #include "server/gateway/rpc.h"
+
+#define RESOURCE_NAME_BYTES 96u /* including the NUL; a lock has a region's name and an offset */
 
 enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG, RESOURCE_LOCK };
 
@@ -34,7 +37,14 @@ typedef void resource_callback(void *arg, struct resource *resource);
 void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name, bool create, resource_callback *ready, void *arg);
 
 /** Handles an operation that was refused, and did nothing, because its resource is full, has grown, has moved or was dropped. Grows or reopens the resource,
- *  and continues like resource_open(), so that `ready` can resubmit. Repeated refusals are paced, and fail the call at its deadline. */
+ *  and continues like resource_open(), so that `ready` can resubmit. It may get another resource than before. Repeated refusals are paced, and fail the call at
+ *  its deadline. */
 void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, resource_callback *ready, void *arg);
+
+/** Returns true if the resource was looked up after the call began. Otherwise it may have been dropped or resized before. */
+bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);
+
+/** Checks a name, and copies it as a C string. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err);
 
 #endif

@@ -16,6 +16,7 @@
 
 #define RPC_LONG_POLL_MS_MAX 30000u
 
+struct config;
 struct rpc;
 
 /** Starts a call. The request has no unknown fields, its strings are UTF-8, and only its sint64 fields may be negative. It lives as long as the call. */
@@ -31,6 +32,13 @@ struct mcomp_queue *rpc_queue(const struct rpc *rpc);
 
 struct ev_loop *rpc_loop(const struct rpc *rpc);
 
+/** Return the configuration of this process, and the number of its node. */
+const struct config *rpc_config(const struct rpc *rpc);
+uint32_t rpc_node(const struct rpc *rpc);
+
+/** Returns true once the gateway has begun to shut down. */
+bool rpc_is_shutting_down(const struct rpc *rpc);
+
 /** Returns the time until the deadline, at least 1, or MCOMP_NO_TIMEOUT. Pass it to libmcomp. Worker threads may call this. */
 uint32_t rpc_time_left_ms(const struct rpc *rpc);
 
@@ -42,6 +50,9 @@ uint32_t rpc_start_long_poll(struct rpc *rpc, uint32_t wait_ms);
 
 /** Returns zeroed memory that is freed with the call, and counts against the user's share. Returns NULL if there is none: call rpc_fail_no_memory(). */
 MUST_CHECK void *rpc_alloc(struct rpc *rpc, size_t bytes);
+
+/** Like rpc_alloc(), for a buffer that need not be zeroed. */
+MUST_CHECK void *rpc_alloc_buffer(struct rpc *rpc, size_t bytes);
 
 /** Registers a function that runs when the call is freed, after its response has been encoded. Returns false if there is no memory. */
 MUST_CHECK bool rpc_defer(struct rpc *rpc, void (*cleanup)(void *arg), void *arg);
@@ -70,6 +81,10 @@ enum mcomp_outcome outcome_of_error(const struct mcomp_error *error);
  *  waiting, and returns an empty result. Calls without such a function run to their end. Check rpc_is_interrupted() before starting to wait. */
 void rpc_on_interrupt(struct rpc *rpc, void (*interrupt)(void *arg), void *arg);
 
+/** Marks the call as a long poll that holds a lane on `node`, or with MCOMP_NO_NODE as one that no longer does. If a write of the same user finds no free
+ *  session on that node, the oldest such call is interrupted. */
+void rpc_hold_lane(struct rpc *rpc, uint32_t node);
+
 /** Returns true if the call should finish early. Worker threads may call this. */
 bool rpc_is_interrupted(const struct rpc *rpc);
 
@@ -85,11 +100,17 @@ void rpc_run_blocking(struct rpc *rpc, void (*work)(void *arg), void (*done)(voi
 /* ---- streams of responses ---- */
 
 /** Sends one response of a streaming method, and calls sent(arg) from the loop once the connection has taken it, or the call is cancelled. Only one may be in
- *  flight. Returns false, without a callback, if there is no memory. */
+ *  flight, unless `sent` is NULL. Returns false, without a callback, if there is no memory. */
 MUST_CHECK bool rpc_send(struct rpc *rpc, const ProtobufCMessage *response, void (*sent)(void *arg), void *arg);
 
 /** Finishes a streaming call with OK. */
 void rpc_end_stream(struct rpc *rpc);
+
+/* ---- streams of requests ---- */
+
+/** Sets the function that gets each request after the first, and NULL after the last. A request is valid only during that callback. An invalid one fails the
+ *  stream, and cancels the call. */
+void rpc_on_receive(struct rpc *rpc, void (*receive)(void *arg, const ProtobufCMessage *request), void *arg);
 
 /* ---- nested calls ---- */
 

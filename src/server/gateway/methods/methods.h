@@ -7,6 +7,10 @@
 
 enum method_flags {
     METHOD_NO_DEFAULT_DEADLINE = 1, /* without grpc-timeout, the call may take any time */
+    METHOD_READ_ONLY = 2,           /* a failed call has never been applied */
+    METHOD_NO_CLIENT = 4,           /* needs no per-user client, so it must not use rpc_grid(), rpc_queue(), resources or worker threads */
+    METHOD_FOR_NODES = 8,           /* may be called with a node's certificate */
+    METHOD_REQUEST_STREAM = 16,     /* takes a stream of requests; see rpc_on_receive() */
 };
 
 struct method {
@@ -18,6 +22,9 @@ struct method {
 
 /** Returns the method with this path, or NULL. */
 const struct method *method_find(const char *path);
+
+/** Returns the methods, as an array of *count elements. */
+const struct method *method_list(size_t *count);
 
 /* bytes.c */
 rpc_handler handle_read, handle_write, handle_get_grid;

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** A token is the unpadded base64url encoding of: the kind, the length of the name, the name, the numbers as varints, and the CRC-32C of all that. */
+#include "server/gateway/token.h"
+
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "base/le.h"
+#include "base/varint.h"
+
+#define HEADER_BYTES 2u
+#define CHECKSUM_BYTES 4u
+#define BINARY_BYTES_MAX (HEADER_BYTES + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
+#define ENCODED_BYTES_MAX ((BINARY_BYTES_MAX * 4 + 2) / 3)
+
+_Static_assert(ENCODED_BYTES_MAX < TOKEN_TEXT_BYTES, "the longest token fits, with a NUL");
+
+static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+static size_t encode_base64(char *text, const uint8_t *binary, size_t bytes)
+{
+    size_t length = 0;
+    unsigned bits = 0, pending = 0;
+    for (size_t i = 0; i < bytes; i++) {
+        pending = (pending & 0xff) << 8 | binary[i];
+        for (bits += 8; bits >= 6; bits -= 6)
+            text[length++] = alphabet[pending >> (bits - 6) & 63];
+    }
+    if (bits)
+        text[length++] = alphabet[pending << (6 - bits) & 63];
+    text[length] = 0;
+    return length;
+}
+
+/** Returns the number of bytes, or 0 if the text is not exactly what encode_base64() would produce. */
+static size_t decode_base64(uint8_t *binary, ProtobufCBinaryData text)
+{
+    size_t bytes = 0;
+    unsigned bits = 0, pending = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        const char *digit = memchr(alphabet, text.data[i], sizeof alphabet - 1);
+        if (!digit)
+            return 0;
+        pending = pending << 6 | (unsigned)(digit - alphabet);
+        bits += 6;
+        if (bits >= 8) {
+            bits -= 8;
+            binary[bytes++] = (uint8_t)(pending >> bits);
+            pending &= (1u << bits) - 1;
+        }
+    }
+    return bits < 6 && pending == 0 ? bytes : 0;
+}
+
+ProtobufCBinaryData token_format(const struct token *token, char text[TOKEN_TEXT_BYTES])
+{
+    size_t name_bytes = strnlen(token->name, TOKEN_NAME_BYTES_MAX), count = TOKEN_NUMBERS_MAX;
+    uint8_t binary[BINARY_BYTES_MAX] = {(uint8_t)token->kind, (uint8_t)name_bytes};
+    uint8_t *end = mempcpy(binary + HEADER_BYTES, token->name, name_bytes);
+    while (count > 0 && token->numbers[count - 1] == 0)
+        count--;
+    for (size_t i = 0; i < count; i++)
+        end = varint_put(end, token->numbers[i]);
+    size_t bytes = (size_t)(end - binary);
+    le32_put(end, crc32c(0, binary, bytes));
+    return (ProtobufCBinaryData){encode_base64(text, binary, bytes + CHECKSUM_BYTES), (uint8_t *)text};
+}
+
+bool token_parse(struct token *token, enum token_kind kind, ProtobufCBinaryData text)
+{
+    uint8_t binary[BINARY_BYTES_MAX];
+    size_t bytes = text.len <= ENCODED_BYTES_MAX ? decode_base64(binary, text) : 0;
+    *token = (struct token){.kind = kind};
+    if (bytes < HEADER_BYTES + CHECKSUM_BYTES)
+        return false;
+    bytes -= CHECKSUM_BYTES;
+    size_t name_bytes = binary[1];
+    if (le32_get(binary + bytes) != crc32c(0, binary, bytes) || binary[0] != kind)
+        return false;
+    if (name_bytes > TOKEN_NAME_BYTES_MAX || name_bytes > bytes - HEADER_BYTES || memchr(binary + HEADER_BYTES, 0, name_bytes))
+        return false;
+    memcpy(token->name, binary + HEADER_BYTES, name_bytes);
+    struct varint_cursor in = {binary + HEADER_BYTES + name_bytes, binary + bytes};
+    for (size_t i = 0; in.at < in.end; i++)
+        if (i == TOKEN_NUMBERS_MAX || !varint_take(&in, &token->numbers[i]))
+            return false;
+    return true;
+}
