@@ -10,6 +10,7 @@
 #include "client/conn/route.h"
 #include "client/direct/direct_read.h"
 #include "client/end_use.h"
+#include "client/impersonation.h"
 #include "client/locks/lock_session.h"
 #include "client/queue.h"
 #include "net/tls/files.h"
@@ -51,28 +52,27 @@ static bool has_second_processes(const struct config *config)
     return found;
 }
 
-enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error)
+static struct mcomp *allocate_handle(void)
 {
-    struct err err;
-    struct timespec tick;
     struct mcomp *made = calloc(1, sizeof *made);
     if (!made)
-        return error_memory(error);
+        return NULL;
     clock_cond_init(&made->queue_returned);
     pthread_mutex_init(&made->lock, NULL);
     pthread_mutex_init(&made->turns.lock, NULL);
-    enum mcomp_status status = take_options(made, options, error);
-    if (status == MCOMP_OK && load(&made->config, source->path, source->text, &err) != MCOMP_OK)
-        status = error_from(error, MCOMP_NO_NODE, &err);
-    if (status == MCOMP_OK && tls_files_open_client(&made->security, &made->config, source->url, &err) != MCOMP_OK)
-        status = error_from(error, MCOMP_NO_NODE, &err);
+    return made;
+}
+
+/** Sets up the rest of a handle that has its configuration and TLS context. */
+static enum mcomp_status complete_handle(struct mcomp *made, const struct mcomp_options *options, struct mcomp_error *error)
+{
+    struct timespec tick;
+    enum mcomp_status status = direct_reads_open(made, made->impersonation || (options && options->remote_only), error);
     if (status == MCOMP_OK)
-        status = direct_reads_open(made, options && options->remote_only, error);
-    if (status == MCOMP_OK)
-        status = parse_env_flag("MCOMP_UNIX", made->local != NULL, &made->unix_sockets, error);
-    made->unix_sockets &= !made->security; /* whoever is at the other end: we do not go on without TLS */
+        status = parse_env_flag("MCOMP_UNIX", made->local || made->impersonation, &made->unix_sockets, error);
     if (status != MCOMP_OK)
-        goto failed;
+        return status;
+    made->unix_sockets &= !made->security; /* whoever is at the other end: we do not go on without TLS */
     made->bytes = made->config.segment_size * config_listed_nodes(&made->config);
     made->segment = split_size(made->config.segment_size);
     clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
@@ -83,14 +83,50 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
         made->address_cache = address_cache_open(config_listed_nodes(&made->config));
     if (same_memory)
         made->segment_ids = calloc(GRID_NODES_MAX, sizeof *made->segment_ids);
-    if ((same_memory && !made->segment_ids) || (twofold && !made->address_cache)) {
+    return (same_memory && !made->segment_ids) || (twofold && !made->address_cache) ? error_memory(error) : MCOMP_OK;
+}
+
+enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error)
+{
+    struct err err;
+    struct mcomp *made = allocate_handle();
+    if (!made)
+        return error_memory(error);
+    enum mcomp_status status = take_options(made, options, error);
+    if (status == MCOMP_OK && load(&made->config, source->path, source->text, &err) != MCOMP_OK)
+        status = error_from(error, MCOMP_NO_NODE, &err);
+    if (status == MCOMP_OK && tls_files_open_client(&made->security, &made->config, source->url, &err) != MCOMP_OK)
+        status = error_from(error, MCOMP_NO_NODE, &err);
+    if (status == MCOMP_OK)
+        status = complete_handle(made, options, error);
+    if (status == MCOMP_OK)
+        *grid = made;
+    else
+        mcomp_close(made);
+    return status;
+}
+
+enum mcomp_status grid_open_as(struct mcomp **grid, const struct config *config, struct tls_context *security, const struct identity *user,
+                               const struct mcomp_options *options, struct mcomp_error *error)
+{
+    if (security ? user->role != IDENTITY_USER && user->role != IDENTITY_ADMIN : user->role != IDENTITY_NONE)
+        return error_set(error, MCOMP_PERMISSION_DENIED, 0, MCOMP_NO_NODE,
+                         "a node's certificate may call only the health service: use the certificate of a user or an administrator");
+    struct mcomp *made = allocate_handle();
+    if (!made)
+        return error_memory(error);
+    enum mcomp_status status = take_options(made, options, error);
+    made->impersonation = impersonation_create(user);
+    if (status == MCOMP_OK && (!made->impersonation || !config_copy_for_client(&made->config, config)))
         status = error_memory(error);
-        goto failed;
+    if (status == MCOMP_OK) {
+        made->security = security;
+        status = complete_handle(made, options, error);
     }
-    *grid = made;
-    return MCOMP_OK;
-failed:
-    mcomp_close(made);
+    if (status == MCOMP_OK)
+        *grid = made;
+    else
+        mcomp_close(made);
     return status;
 }
 
@@ -105,7 +141,9 @@ void mcomp_close(struct mcomp *grid)
     MC_ASSERT(!grid->turns.first);
     pthread_mutex_destroy(&grid->turns.lock);
     address_cache_close(grid->address_cache);
-    tls_context_close(grid->security);
+    if (!grid->impersonation)
+        tls_context_close(grid->security);
+    free(grid->impersonation);
     config_free(&grid->config);
     free(grid->segment_ids);
     free(grid);

@@ -17,6 +17,7 @@
 #define RECEIVE_BUFFER_SETS 64u    /* per-CPU receive buffers; additional CPUs share them */
 
 struct conn;
+struct impersonation;
 struct wire_response;
 
 struct mcomp {
@@ -39,7 +40,8 @@ struct mcomp {
     bool unix_sockets;                        /* use Unix sockets for nodes on this machine */
     _Atomic bool by_unix[GRID_NODES_MAX];     /* the last connection to each node used a Unix socket */
     _Atomic bool migrates[GRID_NODES_MAX];    /* per node: its last HelloResult reported that it migrates structures */
-    struct tls_context *security;             /* owned; NULL if the grid does not use TLS */
+    struct tls_context *security;             /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
+    struct impersonation *impersonation;      /* owned; NULL unless opened by grid_open_as() */
     uint64_t tick_ns;                         /* maximum lag of the coarse clock */
     struct address_cache *address_cache;      /* owned; address cache for failover (route.h). NULL if nodes have one process */
     bool targets_processes;                   /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */

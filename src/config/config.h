@@ -198,6 +198,10 @@ MUST_CHECK enum mcomp_status config_parse(struct config *config, const char *nam
                                           struct err *err);
 MUST_CHECK enum mcomp_status config_parse_client(struct config *config, const char *name, const char *text, size_t bytes, struct err *err);
 
+/** Makes an independent copy for a client in the same process: it has the nodes that have joined, and no users. Thread-safe.
+ *  Owns: the caller calls config_free() in either case. Returns false if out of memory. */
+MUST_CHECK bool config_copy_for_client(struct config *to, const struct config *from);
+
 /** Release what config owns and make it all zero. Safe on a zeroed struct, and twice. */
 void config_free(struct config *config);
 

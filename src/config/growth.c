@@ -2,6 +2,7 @@
 /* The parts of a configuration that change while a program runs: the list of added nodes, and the node count. */
 #include "config/config.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses)
@@ -27,4 +28,20 @@ void config_copy_added_nodes(const struct config *to, const struct config *from)
     for (uint32_t node = config_listed_nodes(to); node < count; node++)
         config_set_added_node(to, node, &from->node[node]);
     config_raise_node_count(to, count);
+}
+
+bool config_copy_for_client(struct config *to, const struct config *from)
+{
+    uint32_t count = config_node_count(from);
+    *to = *from;
+    to->user = NULL;
+    to->users = 0;
+    to->node = calloc(GRID_NODES_MAX, sizeof *to->node);
+    to->growth = calloc(1, sizeof *to->growth);
+    if (!to->node || !to->growth)
+        return false;
+    memcpy(to->node, from->node, count * sizeof *to->node);
+    atomic_init(&to->growth->listed, count);
+    atomic_init(&to->growth->joined, count);
+    return true;
 }

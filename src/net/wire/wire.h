@@ -88,6 +88,7 @@ enum wire_op {
     WIRE_OP_DICT_PEEK,
     WIRE_OP_JOB_GET,
     WIRE_OP_JOB_WAIT,
+    WIRE_OP_IMPERSONATE,
     WIRE_OP_COUNT
 };
 

@@ -16,6 +16,7 @@ enum {
 const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_NONE] = {"unknown", OTHER, OP_BEFORE_HELLO, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
     [WIRE_OP_HELLO] = {"hello", OTHER, ANY_TIME, RIGHT_TO_CONNECT, check_hello, zero_size, small_reply_size, run_hello},
+    [WIRE_OP_IMPERSONATE] = {"impersonate", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
     [WIRE_OP_STATUS] = {"status", OTHER, ANY_TIME, RIGHT_TO_CONNECT, check_nothing, zero_size, status_reply_size, run_status},
     [WIRE_OP_STATS] = {"stats", OTHER, OP_IDEMPOTENT | OP_BEFORE_HELLO, RIGHT_TO_MONITOR, check_nothing, zero_size, stats_reply_size, run_stats},
     [WIRE_OP_DIAGNOSE] = {"diagnose", OTHER, OP_IDEMPOTENT | OP_SLOW, RIGHT_TO_MONITOR, check_nothing, zero_size, diagnose_reply_size, run_diagnose},

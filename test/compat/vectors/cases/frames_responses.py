@@ -74,6 +74,9 @@ def rows():
          "connectedMs": MAX64, "requests": 4294967295, "total": {"reads": 1, "readBytes": 2, "writes": 3, "writtenBytes": MAX64, "others": 5},
          "rate": {"writes": MAX64}}, {"connection": 1}], "more": True}}
     yield "end_clients_result", {"id": 27, "status": "STATUS_OK", "endClients": {"ended": 4294967295}}
+    yield "clients_result_gateway", {"id": 27, "status": "STATUS_OK", "clients": {"clients": [
+        {"connection": 1, "user": "user ana", "grpc": True}, {"connection": 2, "user": "user ana", "via": "node 1"}]}}
+    yield "impersonate_result", {"id": 27, "status": "STATUS_OK", "impersonate": {}}
     yield "end_copies_result", {"id": 27, "status": "STATUS_OK", "endCopies": {"done": True, "waits": "the home process is taking over"}}
     yield "watch_result_no_change", {"id": 23, "status": "STATUS_OK", "watch": {"segmentId": 1}}
     yield from lock_rows()
