@@ -27,7 +27,7 @@ struct wire_value dict_value_to_wire(const struct mcomp_value *value)
     return (struct wire_value){(enum wire_value_type)value->type, has_bytes ? value->data : NULL, has_bytes ? value->bytes : 0, value->integer, value->real};
 }
 
-static enum mcomp_status check_size_and_type(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
 {
     if (value->bytes > VALUE_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
@@ -35,13 +35,10 @@ static enum mcomp_status check_size_and_type(const struct mcomp *grid, const str
     if (value->bytes + MESSAGE_OVERHEAD_BYTES > mcomp_max_message(grid))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes, for which server.max_message = %" PRIu64 " is too small: use 2MiB or more",
                        value->bytes, mcomp_max_message(grid));
-    if (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON)
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
     return MCOMP_OK;
 }
 
-static enum mcomp_status check_syntax(const struct wire_value *value, struct err *err)
+enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err)
 {
     const char *text = (const char *)value->data;
     size_t offset = value->type == WIRE_VALUE_TEXT ? text_utf8_prefix(text, value->bytes) : value->bytes;
@@ -55,8 +52,10 @@ static enum mcomp_status check_syntax(const struct wire_value *value, struct err
 
 enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
 {
-    enum mcomp_status status = check_size_and_type(dict->grid, value, err);
-    return status == MCOMP_OK && !dict->allows_malformed ? check_syntax(value, err) : status;
+    enum mcomp_status status = dict_check_value_size(dict->grid, value, err);
+    if (status == MCOMP_OK && (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
+    return status == MCOMP_OK && !dict->allows_malformed ? dict_check_value_syntax(value, err) : status;
 }
 
 enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err)
@@ -352,25 +351,31 @@ static bool handle_peek_result(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
+void dict_peek_query_init(struct dict_peek_query *peek, const struct wire_step *step, struct mcomp_allowance *allowance)
+{
+    *peek = (struct dict_peek_query){
+        .query = {WIRE_OP_DICT_PEEK, &peek->message, &peek->part, location_hash_key(step->key, step->key_bytes), handle_peek_result, allowance},
+        .message = MCOMP__V1__DICT_PEEK__INIT,
+        .allow = MCOMP__V1__DICT_ALLOW__INIT};
+    peek->allow.key = (ProtobufCBinaryData){step->key_bytes, (uint8_t *)(uintptr_t)step->key};
+    peek->allow.count = step->count;
+    peek->allow.limit = step->limit;
+    peek->allow.period_ms = step->period_ms;
+    peek->message.part = &peek->part;
+    peek->message.allow = &peek->allow;
+    peek->message.strict = step->kind == WIRE_STEP_ALLOW_STRICT;
+}
+
 enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, int strict,
                                   struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    Mcomp__V1__DictPeek peek = MCOMP__V1__DICT_PEEK__INIT;
-    Mcomp__V1__DictAllow allow = MCOMP__V1__DICT_ALLOW__INIT;
-    Mcomp__V1__Part part;
-    const struct wire_step step = build_key_step(WIRE_STEP_GET, key, key_bytes);
+    const struct wire_step step = build_allow_step(strict ? WIRE_STEP_ALLOW_STRICT : WIRE_STEP_ALLOW, key, key_bytes, &limit);
+    struct dict_peek_query peek;
     enum mcomp_status status = check_step(dict, &step, error);
     if (status != MCOMP_OK)
         return status;
-    allow.key = (ProtobufCBinaryData){key_bytes, (uint8_t *)(uintptr_t)key};
-    allow.count = limit.count;
-    allow.limit = limit.most;
-    allow.period_ms = limit.period_ms;
-    peek.part = &part;
-    peek.allow = &allow;
-    peek.strict = strict != 0;
-    const struct structure_query query = {WIRE_OP_DICT_PEEK, &peek, &part, location_hash_key(key, key_bytes), handle_peek_result, allowance};
-    return structure_query(dict, &query, timeout_ms, error);
+    dict_peek_query_init(&peek, &step, allowance);
+    return structure_query(dict, &peek.query, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms, struct mcomp_error *error)

@@ -21,7 +21,12 @@ struct dict_request {
     bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
     struct jobs_results jobs;
     int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
-    mcomp_callback callback; /* NULL for a blocking call */
+    union {
+        mcomp_callback callback;      /* NULL for a blocking call */
+        dict_callback *dict_callback; /* for dict_submit(), as are the next two fields */
+    };
+    struct wire_dict_result result;
+    struct mcomp_value value; /* owned; a copy of the bytes that a step has returned */
     void *arg;
     size_t bytes;
     uint8_t message[];       /* encoded Step or DictGet */

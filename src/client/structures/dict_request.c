@@ -50,6 +50,8 @@ static void store_result(struct dict_request *request, const struct wire_dict_re
         *outputs->version = decoded->version;
     if (outputs->left_ms)
         *outputs->left_ms = decoded->left_ms;
+    if (outputs->result)
+        *outputs->result = *decoded;
 }
 
 bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed)
@@ -71,6 +73,10 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
         return jobs_handle_step_result(request, message, bytes);
     if (!wire_decode_step_result(message, bytes, &decoded))
         return false;
+    if (request->outputs.result && decoded.value.bytes > 0) { /* Unlike a get, a step may complete after its response has been freed. */
+        request->out_of_memory = !dict_copy_value(&decoded.value, &request->value);
+        decoded.value.data = request->value.data;
+    }
     store_result(request, &decoded);
     return true;
 }
@@ -297,6 +303,41 @@ enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure
         return error_memory(error);
     struct submission submission = build_submission(queue->grid, request, step);
     return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
+}
+
+static void on_submitted_request_done(void *arg, const struct mcomp_completion *completion)
+{
+    struct dict_request *request = arg;
+    struct dict_completion done = {.error = completion->error, .result = &request->result, .refusal = completion->error ? request->refusal : 0};
+    struct mcomp_error error;
+    bool is_full = done.refusal == (int)MCOMP__V1__REFUSAL__REFUSAL_FULL;
+    done.is_stale = is_full || completion->status == MCOMP_NOT_FOUND;
+    if (done.is_stale)
+        location_mark_stale(request->location, &request->part, is_full);
+    if (!done.error && request->out_of_memory) {
+        (void)translate_status(request, MCOMP_OK, &error);
+        done.error = &error;
+    }
+    request->dict_callback(request->arg, &done);
+    mcomp_value_free(&request->value);
+    free(request);
+}
+
+enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, uint32_t timeout_ms,
+                              dict_callback *callback, void *arg, struct mcomp_error *error)
+{
+    struct dict_request *request = build_request(queue->grid, location, step, &(struct dict_outputs){0});
+    if (!request)
+        return error_memory(error);
+    request->outputs.result = &request->result;
+    request->value = (struct mcomp_value){0};
+    request->dict_callback = callback;
+    request->arg = arg;
+    struct submission submission = build_submission(queue->grid, request, step);
+    enum mcomp_status status = submit_async(queue, &submission, timeout_ms, on_submitted_request_done, request, error);
+    if (status != MCOMP_OK)
+        free(request);
+    return status;
 }
 
 /* ---- opening ---- */

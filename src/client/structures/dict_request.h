@@ -18,6 +18,7 @@ struct part_location {
     struct wire_part part;
     struct hash_range range; /* the keys that the part owns */
     uint32_t number;         /* the K of "dict-K/NAME", or 0 */
+    bool is_ranged;          /* the range is part of the id; see hash_range_toggle_id() */
     bool failed;             /* the node reported that the part is full or missing */
     bool full;               /* the node reported that the part is full at this length */
 };
@@ -73,6 +74,7 @@ struct dict_outputs {
     struct mcomp_allowance *allowance;
     uint64_t *number;          /* number of the appended log entry */
     uint64_t *version, *left_ms; /* of the entry that a get has found */
+    struct wire_dict_result *result; /* the whole result; see dict_submit() and dict_add_to_txn() */
     bool must_find;            /* fail with NOT_FOUND if the key does not exist */
 };
 
@@ -87,7 +89,22 @@ MUST_CHECK enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struc
                                                 const struct dict_outputs *outputs, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                 struct mcomp_error *error);
 
-/** Adds a step to a transaction, copying its key and value. `outputs` receives the sum of an add or the number of a log entry. `location`
+/** How a step or a get has ended. */
+struct dict_completion {
+    const struct mcomp_error *error;       /* NULL if it was executed. The spans of a step's error have its outcome */
+    const struct wire_dict_result *result; /* if it was executed */
+    int refusal;                           /* the Mcomp__V1__Refusal with which the node has refused the step, or 0 */
+    bool is_stale;                         /* nothing was done, because the structure is full or has moved: refresh it, and resubmit */
+};
+
+/** Receives the completion, which is valid only during the call. */
+typedef void dict_callback(void *arg, const struct dict_completion *completion);
+
+/** Like dict_execute_async(), for callers that interpret the result themselves. A missing key is not an error, and the value of a get is not copied. */
+MUST_CHECK enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, uint32_t timeout_ms,
+                                         dict_callback *callback, void *arg, struct mcomp_error *error);
+
+/** Adds a step to a transaction, copying its key and value. Of `outputs`, it uses `value` for the sum of an add, `number` and `result`. `location`
  *  is borrowed for as long as the transaction has steps. */
 MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct wire_step *step,
                                              const struct dict_outputs *outputs, struct mcomp_error *error);
@@ -132,10 +149,5 @@ struct log_page {
     size_t count;
     struct mcomp_log_entry entries[]; /* their values follow the array, in the same allocation */
 };
-
-/** Reads the log entries after a position. If there are none, the node waits up to `wait_ms`, which `timeout_ms` must include. Defined in log_request.c.
- *  Owns: on OK the caller frees *page; otherwise it is NULL. Errors: NOT_FOUND if the log has moved. */
-MUST_CHECK enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms,
-                                           struct log_page **page, uint32_t timeout_ms, struct mcomp_error *error);
 
 #endif

@@ -1,20 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Operations on all entries of a dictionary: scanning and clearing. Both go through the hash ranges in order, so they survive splits and migrations. */
+#include "client/structures/dict_scan.h"
+
 #include <stdlib.h>
 
 #include "client/call.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
 #include "client/structures/dict_operation.h"
-#include "client/structures/open.h"
+#include "client/submit.h"
 
 /* ---- pages ---- */
-
-struct dict_page {
-    uint64_t next;                     /* cursor for the next page, or 0 if this is the last */
-    size_t count;
-    struct mcomp_dict_entry entries[]; /* their keys and values follow the array, in the same allocation */
-};
 
 /** Copies a scan result into one allocation. Leaves *page NULL if out of memory. */
 static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
@@ -33,7 +29,8 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
     for (size_t i = 0; i < result->n_entries; i++) {
         const Mcomp__V1__DictEntry *entry = result->entries[i];
         const struct wire_value value = dict_value_from_message(entry->value);
-        struct mcomp_dict_entry *to = &(*page)->entries[i];
+        struct mcomp_dict_entry *to = &(*page)->entries[i].entry;
+        (*page)->entries[i].version = entry->version;
         *to = (struct mcomp_dict_entry){.key = dict_append_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
         dict_copy_value_to_buffer(&to->value, &value, &at);
     }
@@ -42,62 +39,44 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
 
 /* ---- scanning ---- */
 
-/** The keys that a scan has yet to visit in one hash range, starting at a cursor. */
-struct scan_range {
-    struct hash_range range;
-    uint64_t from;
-};
+void dict_scan_init(struct dict_scan *scan, struct mcomp_key prefix, bool only_keys)
+{
+    struct err err;
+    scan->prefix = prefix;
+    scan->only_keys = only_keys;
+    scan->count = prefix.bytes == 0 || dict_check_key_length(prefix.bytes, &err) == MCOMP_OK; /* otherwise no key is that long */
+    scan->ranges[0] = (struct scan_range){.range = {0, UINT32_MAX}};
+}
 
-/** The ranges that remain, as a stack with the lowest hashes on top. The halves of a split part keep its slots, so both continue at its cursor. */
-struct scan {
-    struct mcomp_key prefix;
-    bool only_keys;
-    uint32_t count;
-    struct scan_range ranges[2 * REGION_DICT_PARTS_MAX];
-};
-
-/** Cuts the top range at the end of the part that owns its first hash, and returns that part in *part. */
-static enum mcomp_status select_part(struct mcomp_dict *dict, struct scan *scan, struct part_location *part, struct mcomp_error *error)
+/** Cuts the top range at the end of the part that owns its first hash, and builds the request for that part. */
+static enum mcomp_status prepare_request(struct mcomp_dict *dict, struct dict_scan *scan, struct submission *submission, struct mcomp_error *error)
 {
     struct scan_range *top = &scan->ranges[scan->count - 1];
-    *part = location_find_part(&dict->location, top->range.first);
-    if (part->range.last >= top->range.last)
-        return MCOMP_OK;
-    if (scan->count == sizeof scan->ranges / sizeof *scan->ranges)
-        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the dictionary was replaced again and again during the scan: start over");
-    scan->ranges[scan->count++] = (struct scan_range){{top->range.first, part->range.last}, top->from};
-    top->range.first = part->range.last + 1;
+    scan->part = location_find_part(&dict->location, top->range.first);
+    if (scan->part.range.last < top->range.last) {
+        if (scan->count == SCAN_RANGES_MAX)
+            return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the dictionary was replaced again and again during the scan: start over");
+        scan->ranges[scan->count++] = (struct scan_range){{top->range.first, scan->part.range.last}, top->from};
+        top->range.first = scan->part.range.last + 1;
+    }
+    scan->part_message = dict_part_to_message(&scan->part.part);
+    scan->message = (Mcomp__V1__DictScan)MCOMP__V1__DICT_SCAN__INIT;
+    scan->message.part = &scan->part_message;
+    scan->message.from = top->from;
+    scan->message.only_keys = scan->only_keys;
+    scan->message.prefix = (ProtobufCBinaryData){scan->prefix.bytes, (uint8_t *)(uintptr_t)scan->prefix.data};
+    scan->page = NULL;
+    scan->query = query_create(WIRE_OP_DICT_SCAN, &scan->message, handle_page, &scan->page);
+    *submission = (struct submission){.kind = WIRE_OP_DICT_SCAN, .node = split_node(&dict->grid->segment, scan->part.part.address), .query = &scan->query};
     return MCOMP_OK;
 }
 
-/** Reads the next page of the top range, following the dictionary if it has moved or was split. Sets *part to the part that the page is from. On OK, the
- *  caller frees *page. */
-static enum mcomp_status read_page(struct mcomp_dict *dict, struct scan *scan, struct part_location *part, struct dict_page **page, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+enum mcomp_status dict_scan_submit(struct mcomp_queue *queue, struct mcomp_dict *dict, struct dict_scan *scan, uint32_t timeout_ms, mcomp_callback callback,
+                                   void *arg, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
-    struct open_part_args args = {0};
-    Mcomp__V1__DictScan request = MCOMP__V1__DICT_SCAN__INIT;
-    Mcomp__V1__Part message;
-    request.part = &message;
-    request.only_keys = scan->only_keys;
-    request.prefix = (ProtobufCBinaryData){scan->prefix.bytes, (uint8_t *)(uintptr_t)scan->prefix.data};
-    *page = NULL;
-    for (;;) {
-        enum mcomp_status status = select_part(dict, scan, part, error);
-        if (status != MCOMP_OK)
-            return status;
-        message = dict_part_to_message(&part->part);
-        request.from = scan->ranges[scan->count - 1].from;
-        status = call_node(dict->grid, WIRE_OP_DICT_SCAN, split_node(&dict->grid->segment, part->part.address), &request, handle_page, page,
-                           region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_NOT_FOUND)
-            return status == MCOMP_OK && !*page ? error_memory(error) : status;
-        location_mark_stale(&dict->location, &part->part, false);
-        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK)
-            return status;
-    }
+    struct submission submission;
+    enum mcomp_status status = prepare_request(dict, scan, &submission, error);
+    return status == MCOMP_OK ? submit_async(queue, &submission, timeout_ms, callback, arg, error) : status;
 }
 
 /** Checks the prefix again, because servers of version 0.3 ignore it. */
@@ -106,25 +85,64 @@ static bool has_prefix(const struct mcomp_dict_entry *entry, const struct mcomp_
     return prefix->bytes == 0 || (entry->key_bytes >= prefix->bytes && memcmp(entry->key, prefix->data, prefix->bytes) == 0);
 }
 
+struct dict_page *dict_scan_take_page(struct mcomp_dict *dict, struct dict_scan *scan, enum mcomp_status status)
+{
+    struct dict_page *page = scan->page;
+    if (status == MCOMP_NOT_FOUND)
+        location_mark_stale(&dict->location, &scan->part.part, false);
+    if (!page)
+        return NULL;
+    struct scan_range *top = &scan->ranges[scan->count - 1];
+    bool is_whole_part = hash_range_equals(scan->part.range, top->range); /* After a restore, the part may be wider. */
+    size_t count = 0;
+    for (size_t i = 0; i < page->count; i++) {
+        const struct mcomp_dict_entry *entry = &page->entries[i].entry;
+        if (has_prefix(entry, &scan->prefix) && (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes))))
+            page->entries[count++] = page->entries[i];
+    }
+    page->count = count;
+    top->from = page->next;
+    scan->count -= page->next == 0;
+    return page;
+}
+
+uint64_t dict_scan_seed(const struct dict_scan *scan)
+{
+    return scan->part.is_ranged ? hash_range_toggle_id(scan->part.range, scan->part.part.id) : scan->part.part.id;
+}
+
+/** Reads the next page, following the dictionary if it has moved or was split. On OK, the caller frees *page. */
+static enum mcomp_status read_page(struct mcomp_dict *dict, struct dict_scan *scan, struct dict_page **page, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
+    struct open_part_args args = {0};
+    for (;;) {
+        struct submission submission;
+        enum mcomp_status status = prepare_request(dict, scan, &submission, error);
+        if (status != MCOMP_OK)
+            return status;
+        status = call_sync(dict->grid, &submission, region_io_remaining_ms(deadline_ns), NULL, error);
+        *page = dict_scan_take_page(dict, scan, status);
+        if (status != MCOMP_NOT_FOUND)
+            return status == MCOMP_OK && !*page ? error_memory(error) : status;
+        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
+        if (status != MCOMP_OK)
+            return status;
+    }
+}
+
 enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *prefix, size_t prefix_bytes, int only_keys, mcomp_dict_visitor visitor, void *arg,
                                          uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct scan scan = {.prefix = {prefix, prefix_bytes}, .only_keys = only_keys, .count = 1, .ranges = {{.range = {0, UINT32_MAX}}}};
-    struct err err;
-    bool stop = prefix_bytes > 0 && dict_check_key_length(prefix_bytes, &err) != MCOMP_OK; /* no key is that long */
-    while (scan.count > 0 && !stop) {
-        struct part_location part;
+    struct dict_scan scan;
+    dict_scan_init(&scan, (struct mcomp_key){prefix, prefix_bytes}, only_keys);
+    for (bool stop = false; scan.count > 0 && !stop;) {
         struct dict_page *page;
-        enum mcomp_status status = read_page(dict, &scan, &part, &page, timeout_ms, error);
+        enum mcomp_status status = read_page(dict, &scan, &page, timeout_ms, error);
         if (status != MCOMP_OK)
             return status;
-        struct scan_range *top = &scan.ranges[scan.count - 1];
-        bool is_whole_part = hash_range_equals(part.range, top->range); /* After a restore, the part may be wider. */
-        for (const struct mcomp_dict_entry *entry = page->entries; entry < page->entries + page->count && !stop; entry++)
-            if (has_prefix(entry, &scan.prefix) && (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes))))
-                stop = visitor(arg, entry) != 0;
-        top->from = page->next;
-        scan.count -= page->next == 0;
+        for (size_t i = 0; i < page->count && !stop; i++)
+            stop = visitor(arg, &page->entries[i].entry) != 0;
         free(page);
     }
     return MCOMP_OK;

@@ -6,7 +6,7 @@
 #include "base/lock_guard.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
-#include "client/structures/open.h"
+#include "client/structures/structure_query.h"
 #include "client/structures/wait.h"
 
 #define ENTRY_BYTES_MAX 60000u
@@ -59,6 +59,11 @@ void mcomp_log_close(struct mcomp_log *log)
     free(log);
 }
 
+struct mcomp_dict *log_structure(struct mcomp_log *log)
+{
+    return &log->structure;
+}
+
 enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, struct mcomp_error *error)
 {
     return mcomp_dict_refresh(&log->structure, timeout_ms, error);
@@ -79,15 +84,19 @@ void log_allow_malformed(struct mcomp_log *log)
     dict_allow_malformed(&log->structure);
 }
 
+enum mcomp_status log_check_entry_size(const struct wire_value *value, struct err *err)
+{
+    if (value->bytes <= ENTRY_BYTES_MAX)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", value->bytes, ENTRY_BYTES_MAX);
+}
+
 /** Builds an append step. Errors: those of dict_check_value(); INVALID_ARGUMENT if the entry is too large. */
 static enum mcomp_status build_append_step(const struct mcomp_log *log, struct wire_step *step, const struct mcomp_value *value, struct mcomp_error *error)
 {
     struct err err;
     *step = (struct wire_step){.kind = WIRE_STEP_APPEND, .value = dict_value_to_wire(value)};
-    if (step->value.bytes > ENTRY_BYTES_MAX)
-        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", step->value.bytes,
-                      ENTRY_BYTES_MAX);
-    else if (dict_check_value(&log->structure, &step->value, &err) == MCOMP_OK)
+    if (log_check_entry_size(&step->value, &err) == MCOMP_OK && dict_check_value(&log->structure, &step->value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return set_error(error, &err);
 }
@@ -131,17 +140,11 @@ enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *
 static enum mcomp_status read_page(struct mcomp_log *log, struct log_position after, uint32_t wait_ms, struct log_page **page, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    struct mcomp *grid = log->structure.grid;
-    uint64_t deadline_ns = region_io_deadline_ns(grid, long_wait_extend_timeout(grid, timeout_ms, wait_ms));
-    struct open_part_args args = {0};
-    for (;;) {
-        const struct wire_part part = dict_first_part(&log->structure);
-        enum mcomp_status status = log_read_page(grid, &part, after, wait_ms, page, region_io_remaining_ms(deadline_ns), error);
-        if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&log->structure, &args, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK || *page)
-            return status;
-    }
+    struct log_query read;
+    log_query_init(&read, after, 0, wait_ms);
+    enum mcomp_status status = structure_query(&log->structure, &read.query, long_wait_extend_timeout(log->structure.grid, timeout_ms, wait_ms), error);
+    *page = read.page;
+    return status == MCOMP_OK && !*page ? error_memory(error) : status;
 }
 
 static struct log_position load_saved_position(struct mcomp_log *log, uint64_t number)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sends event log read requests. Appends are steps; see dict_request.c. */
+/** Builds event log read requests. Appends are steps; see dict_request.c. */
 #include <stdlib.h>
 
-#include "client/call.h"
 #include "client/structures/dict_operation.h"
+#include "client/structures/structure_query.h"
 
 /** Copies a read result into one allocation. Leaves *page NULL if out of memory. */
 static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
@@ -29,16 +29,12 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
     return true;
 }
 
-enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms, struct log_page **page,
-                                uint32_t timeout_ms, struct mcomp_error *error)
+void log_query_init(struct log_query *read, struct log_position after, uint32_t max_entries, uint32_t wait_ms)
 {
-    Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
-    Mcomp__V1__Part message = dict_part_to_message(part);
-    read.part = &message;
-    read.after = after.number;
-    read.after_time_ms = after.time_ms;
-    read.wait_ms = wait_ms;
-    *page = NULL;
-    enum mcomp_status status = call_node(grid, WIRE_OP_LOG_READ, split_node(&grid->segment, part->address), &read, handle_page, page, timeout_ms, error);
-    return status == MCOMP_OK && !*page ? error_memory(error) : status;
+    *read = (struct log_query){.query = {WIRE_OP_LOG_READ, &read->message, &read->part, 0, handle_page, &read->page}, .message = MCOMP__V1__LOG_READ__INIT};
+    read->message.part = &read->part;
+    read->message.after = after.number;
+    read->message.after_time_ms = after.time_ms;
+    read->message.most = max_entries;
+    read->message.wait_ms = wait_ms;
 }

@@ -38,6 +38,10 @@ struct wire_part dict_first_part(struct mcomp_dict *dict);
 struct wire_value dict_value_to_wire(const struct mcomp_value *value);
 MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
 
+/** The parts of dict_check_value() that need no open structure. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err);
+MUST_CHECK enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err);
+
 /** Checks the length of a dictionary key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err);
 
@@ -48,5 +52,11 @@ struct mcomp_jobs;
 void jobs_allow_malformed(struct mcomp_jobs *jobs);
 struct mcomp_log;
 void log_allow_malformed(struct mcomp_log *log);
+
+/** Returns the handle that a log embeds. */
+struct mcomp_dict *log_structure(struct mcomp_log *log);
+
+/** Checks that a value fits into a log entry. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status log_check_entry_size(const struct wire_value *value, struct err *err);
 
 #endif

@@ -111,7 +111,7 @@ static enum mcomp_status open_parts(struct ranged_lookup *lookup)
 static struct part_location locate_part(const struct ranged_lookup *lookup, uint32_t index)
 {
     const struct region_entry *entry = lookup->parts.entry[index];
-    return (struct part_location){.part = {entry->info.address, entry->info.bytes, hash_range_toggle_id(entry->range, lookup->seed)},
+    return (struct part_location){.part = {entry->info.address, entry->info.bytes, hash_range_toggle_id(entry->range, lookup->seed)}, .is_ranged = true,
                                   .range = entry->range,
                                   .number = region_parse_part_name(entry->info.name, NULL)};
 }

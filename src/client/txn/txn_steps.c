@@ -48,7 +48,7 @@ enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_locati
                               struct mcomp_error *error)
 {
     struct txn_step added = {.location = location, .hash = location_hash_key(step->key, step->key_bytes), .sum = outputs->value, .number = outputs->number,
-                            .has_version = step->has_version, .message = malloc(wire_step_max_bytes(step))};
+                            .result = outputs->result, .has_version = step->has_version, .message = malloc(wire_step_max_bytes(step))};
     added.bytes = added.message ? (size_t)(wire_step_put(added.message, step) - added.message) : 0;
     return add_step(txn, &added, error);
 }
@@ -308,6 +308,8 @@ static void store_step_result(struct txn_steps *steps, const struct txn_step *st
         steps->out_of_memory = true;
     if (step->number)
         *step->number = result->number;
+    if (step->result)
+        *step->result = (struct wire_dict_result){.found = result->found, .value = sum, .stored_version = result->version, .number = result->number};
     if (step->added)
         *step->added = !result->found;
 }

@@ -17,6 +17,7 @@ struct txn_step {
     size_t bytes;
     struct mcomp_value *sum; /* receives the result of an add; may be NULL */
     uint64_t *number;        /* receives the number of a new job or log entry; may be NULL */
+    struct wire_dict_result *result; /* receives `found`, `stored_version`, `number` and the sum; may be NULL */
     int *added;              /* receives whether a job with a key was added; may be NULL */
     bool has_version;        /* its condition is a version */
 };

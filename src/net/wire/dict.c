@@ -100,7 +100,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
         break;
     case WIRE_STEP_REMOVE:
     case WIRE_STEP_CHECK:
-        end = field_put(field_put(end, TAG_VARINT_2, step->version), TAG_VARINT_3, step->want_before);
+        end = field_put(field_put(end, TAG_VARINT_2, step->version), TAG_VARINT_3, step->kind == WIRE_STEP_REMOVE && step->want_before);
         break;
     case WIRE_STEP_ADD:
     case WIRE_STEP_ADD_IF_PRESENT:
@@ -286,6 +286,8 @@ bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_d
     while (ok && next_field(&in, &field)) {
         if (field.number == 1)
             result->found = field.value != 0;
+        else if (field.number == 2)
+            result->stored_version = field.value;
         else if (field.number == 3)
             ok = decode_entry(field.inner, result);
         else if (field.number == 4)

@@ -4,7 +4,7 @@
 #define SERVER_GATEWAY_METHODS_CHANGES_H
 
 #include "api.pb-c.h"
-#include "net/wire/dict.h"
+#include "client/structures/dict_request.h"
 #include "server/gateway/resources.h"
 
 /** A validated change or check. It borrows from its request. */
@@ -24,6 +24,15 @@ MUST_CHECK enum mcomp_status change_from_increment(struct change *change, const 
 MUST_CHECK enum mcomp_status change_from_check_key(struct change *change, const Mcomp__Api__V1__CheckKey *request, struct err *err);
 MUST_CHECK enum mcomp_status change_from_append_log(struct change *change, const struct mcomp *grid, const Mcomp__Api__V1__AppendLogRequest *request,
                                                     struct err *err);
+
+/** For other requests on a key: start a change that has only its kind, dictionary and key, and set its time to live from the named field.
+ *  Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status change_from_key(struct change *change, enum wire_step_kind kind, ProtobufCBinaryData dictionary, ProtobufCBinaryData text_key,
+                                             ProtobufCBinaryData binary_key, struct err *err);
+MUST_CHECK enum mcomp_status change_set_ttl(struct change *change, const char *field, int64_t ttl_ms, struct err *err);
+
+/** Returns the cached location of a dictionary or log. */
+struct structure_location *change_location(const struct resource *resource);
 
 /** Adds the change to a transaction, as one step in the numbering of mcomp_txn_refused(). The commit sets change->result, so *change must not move until
  *  then. Nothing needs to be freed. Errors: INVALID_ARGUMENT if the transaction has too many steps; RESOURCE_EXHAUSTED. */
@@ -45,5 +54,8 @@ Mcomp__Api__V1__PutResponse *change_put_response(const struct change *change, st
 Mcomp__Api__V1__DeleteResponse *change_delete_response(const struct change *change, struct change_response *storage);
 Mcomp__Api__V1__IncrementResponse *change_increment_response(const struct change *change, struct change_response *storage);
 Mcomp__Api__V1__AppendLogResponse *change_append_log_response(const struct change *change, struct change_response *storage);
+
+/** Converts the value of a result, as value_to_message() does. */
+Mcomp__Api__V1__Value *change_result_value(const struct wire_dict_result *result, Mcomp__Api__V1__Value *message);
 
 #endif
