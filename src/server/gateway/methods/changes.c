@@ -122,7 +122,7 @@ Mcomp__Api__V1__Value *change_result_value(const struct wire_dict_result *result
 Mcomp__Api__V1__PutResponse *change_put_response(const struct change *change, struct change_response *storage)
 {
     storage->put = (Mcomp__Api__V1__PutResponse)MCOMP__API__V1__PUT_RESPONSE__INIT;
-    storage->put.stored = true;
+    storage->put.stored = change->result.stored_version != 0;
     storage->put.version = (int64_t)change->result.stored_version;
     storage->put.previous = change_result_value(&change->result, &storage->value);
     return &storage->put;

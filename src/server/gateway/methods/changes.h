@@ -49,7 +49,7 @@ struct change_response {
     Mcomp__Api__V1__Value value;
 };
 
-/** These build the response to a change that has been applied, and return it. */
+/** These build the response from change->result, and return it. A result that is all zero stands for a failed condition. */
 Mcomp__Api__V1__PutResponse *change_put_response(const struct change *change, struct change_response *storage);
 Mcomp__Api__V1__DeleteResponse *change_delete_response(const struct change *change, struct change_response *storage);
 Mcomp__Api__V1__IncrementResponse *change_increment_response(const struct change *change, struct change_response *storage);

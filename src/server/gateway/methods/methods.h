@@ -32,7 +32,7 @@ rpc_handler handle_read, handle_write, handle_get_grid;
 /* snapshots.c, fetch_snapshot.c */
 rpc_handler handle_take_snapshot, handle_list_snapshots, handle_fetch_snapshot;
 
-/* dictionaries.c, scan.c */
+/* dictionaries.c, scan.c, clear.c, rate_limit.c */
 rpc_handler handle_get, handle_put, handle_delete, handle_increment, handle_set_ttl, handle_scan, handle_clear, handle_rate_limit;
 
 /* jobs.c, take_job.c, list_jobs.c */

@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The methods AppendLog and ReadLog.
+ *
+ *  ReadLog first reads without waiting. Once that has found no entries, an empty response is true, so the call may give it whenever its wait ends, is
+ *  interrupted, or loses the log's node. The caller's next call then reports a node that is still down. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/queue.h"
+#include "client/structures/structure_query.h"
+#include "client/structures/wait.h"
+#include "server/gateway/methods/change_call.h"
+#include "server/gateway/methods/methods.h"
+#include "server/gateway/methods/values.h"
+
+#define REQUEST_WAIT_MS 1000u /* An abandoned request stays at its node this long, and counts against the limits of the user's connection. */
+
+/* ---- AppendLog ---- */
+
+static void respond_to_append(const struct change_call *call)
+{
+    struct change_response storage;
+    rpc_respond(call->rpc, &change_append_log_response(&call->change, &storage)->base);
+}
+
+void handle_append_log(struct rpc *rpc, const ProtobufCMessage *message)
+{
+    struct change_call *call = change_call_create(rpc, respond_to_append);
+    struct err err;
+    if (call)
+        change_call_run(call, change_from_append_log(&call->change, rpc_grid(rpc), (const void *)message, &err), &err);
+}
+
+/* ---- ReadLog ---- */
+
+struct read_call {
+    struct rpc *rpc;
+    const Mcomp__Api__V1__ReadLogRequest *request;
+    struct resource *resource;
+    struct log_position after;
+    uint64_t until_ns; /* end of the wait, as in wait.h */
+    bool is_waiting;   /* the first read has found no entries */
+    struct log_query read;
+    struct query storage;
+};
+
+struct entry_message {
+    Mcomp__Api__V1__LogEntry entry;
+    Mcomp__Api__V1__Value value;
+};
+
+static void respond_empty(struct rpc *rpc)
+{
+    Mcomp__Api__V1__ReadLogResponse response = MCOMP__API__V1__READ_LOG_RESPONSE__INIT;
+    rpc_respond(rpc, &response.base);
+}
+
+static void respond_with_page(struct rpc *rpc, const struct log_page *page)
+{
+    Mcomp__Api__V1__ReadLogResponse response = MCOMP__API__V1__READ_LOG_RESPONSE__INIT;
+    struct entry_message *messages = rpc_alloc_buffer(rpc, page->count * sizeof *messages);
+    response.entries = rpc_alloc_buffer(rpc, page->count * sizeof(void *));
+    if (!messages || !response.entries) {
+        rpc_fail_no_memory(rpc);
+        return;
+    }
+    for (size_t i = 0; i < page->count; i++) {
+        Mcomp__Api__V1__LogEntry *entry = &messages[i].entry;
+        *entry = (Mcomp__Api__V1__LogEntry)MCOMP__API__V1__LOG_ENTRY__INIT;
+        entry->number = (int64_t)page->entries[i].number;
+        entry->time_ms = (int64_t)page->entries[i].time_ms;
+        entry->value = value_to_message(&messages[i].value, &page->entries[i].value);
+        response.entries[response.n_entries++] = entry;
+    }
+    rpc_respond(rpc, &response.base);
+}
+
+/** Returns how much longer the call may wait. */
+static uint32_t wait_left_ms(const struct read_call *call)
+{
+    return rpc_is_interrupted(call->rpc) ? 0 : long_wait_remaining_ms(call->until_ns);
+}
+
+static void request_entries(void *arg, struct resource *resource);
+
+static void handle_error(struct read_call *call, const struct mcomp_completion *completion)
+{
+    bool is_stale = structure_query_is_stale(log_structure(call->resource->log), &call->read.query, completion->status);
+    if (is_stale)
+        resource_refresh(call->rpc, call->resource, false, request_entries, call);
+    else if (call->is_waiting && (completion->status == MCOMP_CANCELLED || long_wait_is_outage(completion->status)))
+        respond_empty(call->rpc);
+    else
+        rpc_fail_with(call->rpc, completion->error, MCOMP_NOT_DONE);
+}
+
+static void on_page(void *arg, const struct mcomp_completion *completion)
+{
+    struct read_call *call = arg;
+    struct log_page *page = call->read.page;
+    if (completion->status != MCOMP_OK) {
+        handle_error(call, completion);
+    } else if (!page) {
+        rpc_fail_no_memory(call->rpc);
+    } else if (page->count > 0) {
+        respond_with_page(call->rpc, page);
+    } else {
+        if (!call->is_waiting)
+            call->after.time_ms = page->after_time_ms; /* With it, the node notices if the log is replaced during the wait. */
+        call->is_waiting = true;
+        request_entries(call, call->resource);
+    }
+    free(page);
+}
+
+static void handle_missing_log(struct read_call *call)
+{
+    if (call->after.number > 0)
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again with after = 0",
+                 call->after.number);
+    else if (wait_left_ms(call) > 0)
+        resource_open(call->rpc, RESOURCE_LOG, call->request->log, true, request_entries, call);
+    else
+        respond_empty(call->rpc);
+}
+
+static void request_entries(void *arg, struct resource *resource)
+{
+    struct read_call *call = arg;
+    struct rpc *rpc = call->rpc;
+    struct mcomp_error error;
+    call->resource = resource;
+    if (!resource) {
+        handle_missing_log(call);
+        return;
+    }
+    uint32_t timeout_ms = call->is_waiting ? wait_left_ms(call) : rpc_time_left_ms(rpc);
+    if (timeout_ms == 0) {
+        respond_empty(rpc);
+        return;
+    }
+    log_query_init(&call->read, call->after, (uint32_t)call->request->max_entries, call->is_waiting ? (uint32_t)earlier(timeout_ms, REQUEST_WAIT_MS) : 0);
+    if (structure_query_submit(rpc_queue(rpc), log_structure(resource->log), &call->read.query, &call->storage, timeout_ms, on_page, call, &error) != MCOMP_OK)
+        rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
+}
+
+static void interrupt_wait(void *arg)
+{
+    struct read_call *call = arg;
+    if (call->is_waiting)
+        queue_interrupt_call(rpc_queue(call->rpc), call);
+}
+
+void handle_read_log(struct rpc *rpc, const ProtobufCMessage *message)
+{
+    const Mcomp__Api__V1__ReadLogRequest *request = (const void *)message;
+    struct read_call *call = rpc_alloc(rpc, sizeof *call);
+    if (!call) {
+        rpc_fail_no_memory(rpc);
+        return;
+    }
+    call->rpc = rpc;
+    call->request = request;
+    call->after.number = (uint64_t)request->after;
+    call->until_ns = long_wait_deadline_ns(rpc_start_long_poll(rpc, (uint32_t)request->wait_ms));
+    rpc_on_interrupt(rpc, interrupt_wait, call);
+    resource_open(rpc, RESOURCE_LOG, request->log, false, request_entries, call);
+}
