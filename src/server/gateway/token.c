@@ -62,7 +62,8 @@ ProtobufCBinaryData token_format(const struct token *token, char text[TOKEN_TEXT
     for (size_t i = 0; i < count; i++)
         end = varint_put(end, token->numbers[i]);
     size_t bytes = (size_t)(end - binary);
-    le32_put(end, crc32c(0, binary, bytes));
+    uint32_t checksum = crc32c(0, binary, bytes);
+    memcpy(end, &checksum, sizeof checksum);
     return (ProtobufCBinaryData){encode_base64(text, binary, bytes + CHECKSUM_BYTES), (uint8_t *)text};
 }
 
