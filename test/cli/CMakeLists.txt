@@ -14,9 +14,9 @@ function(mcomp_cli_test name seconds)
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};${python_environment}")
 endfunction()
 
-set(names dev transfer bench watch lock map top dict dict_files jobs log structures)
+set(names transfer bench watch lock map top dict dict_files jobs log structures)
 if(NOT MCOMP_SANITIZE STREQUAL thread) # these commands have one thread, and test/integration stresses the servers more
-  list(APPEND names usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth)
+  list(APPEND names dev usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth)
 endif()
 if(NOT MCOMP_SANITIZE STREQUAL thread) # ThreadSanitizer defers signals, whose order this test relies on
   list(APPEND names jobs_work)

@@ -374,7 +374,8 @@ class Data(DevCase):
         dev = Dev(self, "--free-ports", "--data", self.data)
         wait_until(lambda: re.search(r"^  mcomp --config .* recover$", dev.read_errors(), re.M), what="the advice")
         options = ("--config", self.data / "mcomp.cfg", "--timeout", PATIENCE)
-        self.assertEqual(run(*options, "recover", "--yes", "empty").returncode, 0)
+        done = run(*options, "recover", "--yes", "empty")
+        self.assertEqual(done.returncode, 0, done)
         self.assertIn("is ready", dev.process.stdout.readline())
         self.assertEqual(run(*options, "add", 0, 0).stdout, "7\n")
 

@@ -504,7 +504,7 @@ static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, b
     *unreachable_node = survey_count_nodes(grid);
     if (!survey_open(&survey, grid))
         return 0;
-    survey_query_each(&survey, &recovery->stopping);
+    (memory ? survey_query_each : survey_wait_for_unserved)(&survey, &recovery->stopping);
     for (uint32_t i = 0; i < survey.count; i++) {
         lost[i] = survey.nodes[i].answered && survey.nodes[i].data_state != DECIDE_SERVED && (survey.nodes[i].lost || !memory);
         count += lost[i];

@@ -3,15 +3,19 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "mcomp_look.h"
 
 #define REPLY_TIMEOUT_MS 1000u
+#define STALL_NS UINT64_C(10000000000)
+#define RETRY_MS 100
 #define SCAN_TIMEOUT_MS 10000u /* for queries that scan the snapshot directory */
 #define CLIENT_NAME "mcompd/" MCOMP_VERSION
 
@@ -265,6 +269,22 @@ void survey_query_each(struct survey *survey, const _Atomic bool *stop)
 {
     for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
         (void)query_node(survey, i, false);
+}
+
+void survey_wait_for_unserved(struct survey *survey, const _Atomic bool *stop)
+{
+    uint64_t deadline_ns = clock_mono_ns() + STALL_NS;
+    for (;;) {
+        bool all_answered = true, found = false;
+        survey_query_each(survey, stop);
+        for (uint32_t i = 0; i < survey->count; i++) {
+            all_answered &= survey->nodes[i].answered;
+            found |= survey->nodes[i].answered && survey->nodes[i].data_state != DECIDE_SERVED;
+        }
+        if (found || all_answered || atomic_load(stop) || clock_mono_ns() >= deadline_ns)
+            return;
+        (void)poll(NULL, 0, RETRY_MS);
+    }
 }
 
 bool survey_others_serve(struct survey *survey, uint32_t self, const _Atomic bool *stop)

@@ -61,6 +61,10 @@ bool survey_query_node(struct survey *survey, uint32_t node);
 /** Queries all nodes without their snapshots, continuing past nodes that do not respond. */
 void survey_query_each(struct survey *survey, const _Atomic bool *stop);
 
+/** Like survey_query_each(), but repeats it for up to 10 s while all nodes that respond serve their data, and some do not respond. One of those may be the
+ *  node to recover, which has only stalled for longer than the timeout of one query. */
+void survey_wait_for_unserved(struct survey *survey, const _Atomic bool *stop);
+
 /** Queries the nodes, and returns true if all but `self` serve their data. */
 bool survey_others_serve(struct survey *survey, uint32_t self, const _Atomic bool *stop);
 
