@@ -62,3 +62,12 @@ mcomp_client_test(go go ${go_test} -race -vet=off .)
 mcomp_client_test(go-install go ${go_test}
   -run "^Test(FromGit|FromFolder|OldPath|OwnMessages|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" ./...)
 mcomp_client_test(go-otel go ${go_test} ./otelmcomp)
+
+# Stock gRPC clients. Those that take minutes to build run only in `scripts/test long`.
+foreach(language Python Go Java Rust Grpcurl)
+  string(TOLOWER clients-grpc-${language} name)
+  add_test(NAME ${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/stock.py ${language})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
+endforeach()
+set_property(TEST clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)

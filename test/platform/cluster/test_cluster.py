@@ -4,11 +4,13 @@ import os
 import signal
 import subprocess
 import threading
+import types
 import unittest
 
 import cluster as containers
 from cluster import K, MIB, NODES, SERVERS, SNAPDS, Cluster, docker, inspect
 from engine import run
+from lib.gateway import Client
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Closed, Connection, Malformed
 
@@ -126,6 +128,15 @@ class Grid(unittest.TestCase):
         self.cluster.mcomp("txn", items)
         self.assertEqual(self.cluster.mcomp("txn", items, check=False).returncode, 3)
         self.assertEqual([self.cluster.read(node * K + 4096, 1)[0] for node in range(NODES)], [4, 8, 9])
+
+    def test_any_node_answers_grpc(self):
+        plain = types.SimpleNamespace(tls=False)
+        for node in range(NODES):
+            with Client(plain, port=self.cluster.port(node)) as client:
+                data = f"through node {node}".encode()
+                client.Write(address=2 * K - 4, data=data)
+                self.assertEqual(self.cluster.read(2 * K - 4, len(data)), data)
+                self.assertEqual(client.Read(address=2 * K - 4, length=len(data)).data, data)
 
     def test_a_file_goes_in_at_one_node_and_comes_out_at_another(self):
         data = os.urandom(18 * MIB)

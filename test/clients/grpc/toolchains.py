@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Generates stubs from api.proto and builds the programs that use them, with each language's usual tools. All products go below the build directory."""
+import functools
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+from lib.grid import program
+
+HERE = pathlib.Path(__file__).resolve().parent
+TOP = HERE.parents[2]
+PROTO = TOP / "proto/mcomp/api/v1/api.proto"
+BUILD = pathlib.Path(program("mcomp")).parents[2] / "clients"
+GRPCURL = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.8.9"
+
+
+def prepare(language, files):
+    """Returns a directory with the language's example, if it has one, and these files: {destination: source}."""
+    directory = BUILD / "grpc" / language
+    if (example := TOP / "docs/examples/grpc" / language).is_dir():
+        shutil.copytree(example, directory, dirs_exist_ok=True)
+    for destination, source in files.items():
+        (directory / destination).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(source, directory / destination)
+    return directory
+
+
+@functools.cache
+def build_python():
+    directory = prepare("python", {"api.proto": PROTO, "driver.py": HERE / "python/driver.py"})
+    plugin = f"--plugin=protoc-gen-grpc_python={shutil.which('grpc_python_plugin')}"
+    subprocess.run(["protoc", plugin, "--python_out=.", "--grpc_python_out=.", "api.proto"], cwd=directory, check=True)
+    return {"driver": [sys.executable, directory / "driver.py"]}
+
+
+@functools.cache
+def build_go(name="driver"):
+    path = BUILD / "grpc/go" / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    for command in (["./generate"], ["go", "build", "-o", path, f"./{name}"]):
+        subprocess.run(["flock", BUILD / "go.lock", *command], cwd=HERE / "go", check=True)
+    return {name: [path]}
+
+
+@functools.cache
+def build_java():
+    directory = prepare("java", {"src/main/proto/api.proto": PROTO, "src/main/java/Driver.java": HERE / "java/Driver.java"})
+    subprocess.run(["mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"], cwd=directory, check=True)
+    java = ["java", "-cp", f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"]
+    return {"driver": [*java, "Driver"], "example": [*java, "Example"]}
+
+
+@functools.cache
+def build_rust():
+    directory = prepare("rust", {"proto/api.proto": PROTO, "src/bin/driver.rs": HERE / "rust/driver.rs"})
+    subprocess.run(["cargo", "build", "-q"], cwd=directory, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}, check=True)
+    return {"driver": [directory / "target/debug/driver"], "example": [directory / "target/debug/mcomp-example"]}
+
+
+def find_grpcurl():
+    """Returns the path of grpcurl. If it is not installed, builds it."""
+    if path := shutil.which("grpcurl"):
+        return pathlib.Path(path)
+    subprocess.run(["go", "install", GRPCURL], env={**os.environ, "GOBIN": str(BUILD / "grpc")}, check=True)
+    return BUILD / "grpc/grpcurl"
