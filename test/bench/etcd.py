@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A cluster of three etcd members on this machine, with default settings."""
+"""A cluster of etcd members on this machine, with default settings."""
 from __future__ import annotations
 
 import contextlib
@@ -20,8 +20,6 @@ from sentinel import REPLY_TIMEOUT_S  # noqa: E402
 from lib.grid import Port  # noqa: E402
 from lib.waiting import wait_until  # noqa: E402
 
-MEMBERS = 3
-
 
 def etcd_server() -> str:
     """Returns the path of etcd. If it is not installed, unpacks Debian's package into the build directory, since installing it would start a service."""
@@ -38,22 +36,22 @@ def etcd_server() -> str:
 class Etcd:
     """The members keep their data below `disk`."""
 
-    def __init__(self, disk: str) -> None:
-        self.disk = disk
+    def __init__(self, disk: str, members: int = 3) -> None:
+        self.disk, self.count = disk, members
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
             directory = stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))
-            ports = [stack.enter_context(contextlib.closing(Port())).number for _ in range(2 * MEMBERS)]
-            self.ports, urls = ports[:MEMBERS], [f"http://127.0.0.1:{port}" for port in ports]
-            cluster = ",".join(f"m{i}={urls[MEMBERS + i]}" for i in range(MEMBERS))
+            ports = [stack.enter_context(contextlib.closing(Port())).number for _ in range(2 * self.count)]
+            self.ports, urls = ports[:self.count], [f"http://127.0.0.1:{port}" for port in ports]
+            cluster = ",".join(f"m{i}={urls[self.count + i]}" for i in range(self.count))
             self.members = []
-            for i in range(MEMBERS):
+            for i in range(self.count):
                 words = ["--name", f"m{i}", "--data-dir", f"{directory}/{i}", "--listen-client-urls", urls[i], "--advertise-client-urls", urls[i],
-                         "--listen-peer-urls", urls[MEMBERS + i], "--initial-advertise-peer-urls", urls[MEMBERS + i], "--initial-cluster", cluster]
+                         "--listen-peer-urls", urls[self.count + i], "--initial-advertise-peer-urls", urls[self.count + i], "--initial-cluster", cluster]
                 self.members.append(stack.enter_context(subprocess.Popen([etcd_server(), *words], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)))
                 stack.callback(self.members[-1].kill)
-            wait_until(lambda: all(self.put(i) for i in range(MEMBERS)), READY_S, "etcd")
+            wait_until(lambda: all(self.put(i) for i in range(self.count)), READY_S, "etcd")
             self.stack = stack.pop_all()
         return self
 
@@ -75,7 +73,7 @@ class Etcd:
 
     def leader(self) -> int:
         def find() -> list[int]:
-            statuses = [self._post(i, "/v3/maintenance/status", {}) for i in range(MEMBERS)]
+            statuses = [self._post(i, "/v3/maintenance/status", {}) for i in range(self.count)]
             return [i for i, status in enumerate(statuses) if status and status.get("leader") == status["header"]["member_id"]]
         return int(wait_until(find, READY_S, "etcd's leader")[0])
 
@@ -89,5 +87,5 @@ class Etcd:
         leader = self.leader()
         begin = time.monotonic()
         self.members[leader].send_signal(signal.SIGSTOP)
-        wait_until(lambda: self.put((leader + 1) % MEMBERS), what="a new leader of etcd")
+        wait_until(lambda: self.put((leader + 1) % self.count), what="a new leader of etcd")
         return time.monotonic() - begin
