@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""scripts/proto-check, on copies of mcomp.proto with one change each."""
+"""scripts/proto-check, on copies of mcomp.proto and api.proto with one change each."""
 import os
 import shutil
 import subprocess
@@ -18,11 +18,13 @@ FREED = 'reserved 2;\n  reserved "delta";'
 DELTA = "  uint64 delta = 2;    // two's complement for negative steps"
 
 
-class ProtoCheck(unittest.TestCase):
+class Case(unittest.TestCase):
+    SOURCE = ""
+
     def setUp(self):
         self.folder = self.enterContext(tempfile.TemporaryDirectory())
-        self.path = os.path.join(self.folder, "mcomp.proto")
-        for name in ("mcomp.proto", "mcomp.proto.lock"):
+        self.path = os.path.join(self.folder, os.path.basename(self.SOURCE))
+        for name in (self.SOURCE, self.SOURCE + ".lock"):
             shutil.copy(os.path.join(TOP, "proto", name), self.folder)
 
     def check(self, *arguments):
@@ -51,6 +53,10 @@ class ProtoCheck(unittest.TestCase):
             for word in words:
                 self.assertIn(word, done.stderr)
         self.assertEqual(self.lock(), before)
+
+
+class ProtoCheck(Case):
+    SOURCE = "mcomp.proto"
 
     def test_as_published_is_in_order(self):
         self.assertEqual(self.check().returncode, 0)
@@ -128,6 +134,26 @@ class ProtoCheck(unittest.TestCase):
     def test_what_protoc_refuses_is_refused(self):
         self.replace(ADD, "message FetchAdd [")
         self.assert_refused("protoc refuses")
+
+
+class Methods(Case):
+    SOURCE = "mcomp/api/v1/api.proto"
+
+    def test_renamed_method_is_refused(self):
+        self.replace("rpc Write(", "rpc Store(")
+        self.assert_refused("gone or changed: mcomp.api.v1.GridService.Write rpc")
+
+    def test_method_that_no_longer_streams_is_refused(self):
+        self.replace("(stream FetchSnapshotResponse)", "(FetchSnapshotResponse)")
+        self.assert_refused("returns (stream mcomp.api.v1.FetchSnapshotResponse)")
+
+    def test_method_that_is_no_longer_idempotent_is_refused(self):
+        self.replace("(RenewLockResponse) { option idempotency_level = IDEMPOTENT; }", "(RenewLockResponse);")
+        self.assert_refused("GridService.RenewLock idempotency_level IDEMPOTENT")
+
+    def test_other_package_of_the_generated_code_is_refused(self):
+        self.replace('java_package = "mcomp.api.v1"', 'java_package = "io.mcomp"')
+        self.assert_refused("option java_package mcomp.api.v1")
 
 
 if __name__ == "__main__":
