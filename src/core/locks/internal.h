@@ -26,6 +26,8 @@ struct lock_owner {
     LIST_ENTRY(lock_owner) conn_link; /* Link in the connection's list of owners. */
     uint64_t renewed_ns;
     uint32_t lease_ms;
+    bool detached;                    /* The owner belongs to no connection. `conn` is merely that of its latest request. */
+    uint16_t user;
     struct timer timer;
     LIST_HEAD(, lockmgr_ticket) tickets;
     uint32_t ticket_count;
@@ -50,6 +52,7 @@ struct lockmgr_ticket {
     uint64_t number, address;
     enum ticket_state state;
     bool shared;
+    bool replaces_unclaimed;     /* The ticket has taken the place of a holder from an earlier server. */
     uint16_t user;
     uint64_t requested_ns;       /* When the client first requested the lock. The queue is sorted by this. */
     uint64_t since_ns, until_ns; /* When the lock was granted, and when the wait times out. */
@@ -94,6 +97,7 @@ struct lockmgr_lock {
 struct lockmgr {
     struct lockmgr_options options;
     struct bucket *owner_bucket, *ticket_bucket, *lock_bucket; /* owned */
+    uint32_t *detached_counts;    /* Number of detached owners, indexed by user number. Owned. */
     struct timers timers;
     struct timer grace;           /* Runs while unclaimed locks are reserved for their holders. */
     struct timer pause;           /* Runs while clients reconnect after a restart or restore. Locks that they may hold are not granted. */
@@ -142,14 +146,16 @@ static inline uint64_t ms_to_ns(uint32_t ms)
 
 /** Returns the owner with this ID, or NULL. */
 struct lock_owner *owner_find(const struct lockmgr *manager, const struct lock_owner_id *id);
-/** Creates an owner. Returns NULL if out of memory. */
-struct lock_owner *owner_create(struct lockmgr *manager, const struct lock_owner_id *id);
+/** Creates the owner of a request. Returns NULL if out of memory. */
+struct lock_owner *owner_create(struct lockmgr *manager, const struct lockmgr_request *request);
+/** Frees a detached owner that has no tickets. Other owners stay, so that late requests on their older connections are recognized. */
+void owner_free_if_unused(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns);
 /** Renews the owner's lease after a request on `conn`. A `lease_ms` of 0 keeps the current duration. Returns false if the owner has a newer connection. */
 bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, uint32_t lease_ms, uint64_t now_ns);
 /** Enforces the access rights of the owner's connection. Drops its waiting requests for forbidden locks. A forbidden lock that it already holds is
  *  revoked at its next KeepOwner request, so that the client is informed before others get the lock, or after one lease at the latest. */
 void owner_check_rights(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns);
-/** Detaches the owner from its closed connection. It has LOCKMGR_RECONNECT_NS to reconnect. */
+/** Removes the owner from its closed connection. It has LOCKMGR_RECONNECT_NS to reconnect, unless it is detached and was granted a lock. */
 void owner_disconnect(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns);
 /** Handles the owner's timer: removes the owner if its lease has expired. */
 void owner_on_timer(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns);

@@ -28,7 +28,7 @@ static uint64_t owner_expiry_ns(const struct lock_owner *owner)
     return !owner->conn && owner->reconnect_by_ns < lease_end_ns ? owner->reconnect_by_ns : lease_end_ns;
 }
 
-/** Moves the owner to `conn`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
+/** Moves the owner to `conn`, which may be NULL. Requests waiting on the previous connection get `result`. */
 static void owner_connect(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, enum lockmgr_result result)
 {
     if (owner->conn) {
@@ -60,7 +60,7 @@ void owner_check_rights(struct lockmgr *manager, struct lock_owner *owner, uint6
 
 bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, uint32_t lease_ms, uint64_t now_ns)
 {
-    if (conn->number < owner->connection)
+    if (conn->number < owner->connection && !owner->detached)
         return false;
     if (owner->conn != conn) {
         owner_connect(manager, owner, conn, LOCKMGR_DISCONNECTED);
@@ -73,13 +73,15 @@ bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockm
     return true;
 }
 
-struct lock_owner *owner_create(struct lockmgr *manager, const struct lock_owner_id *id)
+struct lock_owner *owner_create(struct lockmgr *manager, const struct lockmgr_request *request)
 {
     struct lock_owner *owner = lockmgr_alloc(manager, sizeof *owner);
     if (!owner)
         return NULL;
-    *owner = (struct lock_owner){.id = *id, .lease_ms = LOCKMGR_LEASE_MS, .timer.kind = TIMER_OWNER};
-    LIST_INSERT_HEAD(owner_bucket(manager, id), &owner->link, chain);
+    *owner = (struct lock_owner){.id = request->id, .lease_ms = request->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS,
+                                 .detached = request->detached, .user = request->user, .timer.kind = TIMER_OWNER};
+    LIST_INSERT_HEAD(owner_bucket(manager, &owner->id), &owner->link, chain);
+    manager->detached_counts[owner->user] += owner->detached;
     manager->counts.owners++;
     return owner;
 }
@@ -92,20 +94,36 @@ void owner_remove(struct lockmgr *manager, struct lock_owner *owner, enum lockmg
     for (struct lockmgr_ticket *ticket; (ticket = LIST_FIRST(&owner->tickets));) {
         bool loses = result == LOCKMGR_RETRY && ticket->state == TICKET_HELD;
         manager->counts.freed += loses;
-        if (loses && manager->grace.heap_index && ticket->shared)
+        if (loses && manager->grace.heap_index && ticket->shared && !owner->detached)
             ticket->lock->unclaimed++; /* Keep counting the holder, as after a restart, so that it can reclaim the lock if it reconnects. */
         ticket_drop(manager, ticket, now_ns);
     }
     timers_stop(&manager->timers, &owner->timer);
     LIST_REMOVE(&owner->link, chain);
+    manager->detached_counts[owner->user] -= owner->detached;
     lockmgr_free(manager, owner, sizeof *owner);
     manager->counts.owners--;
+}
+
+void owner_free_if_unused(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
+{
+    if (owner->detached && owner->ticket_count == 0)
+        owner_remove(manager, owner, LOCKMGR_DONE, now_ns);
+}
+
+/** Returns true if the owner has been granted a lock, which it may have lost since. */
+static bool was_granted_a_lock(const struct lock_owner *owner)
+{
+    const struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets);
+    while (ticket && ticket->state == TICKET_WAITING)
+        ticket = LIST_NEXT(ticket, owner_link);
+    return ticket;
 }
 
 void owner_disconnect(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
     owner_connect(manager, owner, NULL, LOCKMGR_RETRY); /* the client may still read this reply, and then retries on a new connection */
-    owner->reconnect_by_ns = now_ns + LOCKMGR_RECONNECT_NS;
+    owner->reconnect_by_ns = owner->detached && was_granted_a_lock(owner) ? UINT64_MAX : now_ns + LOCKMGR_RECONNECT_NS;
     timers_set(&manager->timers, &owner->timer, owner_expiry_ns(owner));
 }
 

@@ -304,7 +304,8 @@ bool lock_reclaim(struct lockmgr *manager, struct lockmgr_lock *lock, struct loc
     if (desired != before && (!manager->options.callbacks.swap(manager->options.callbacks.arg, lock->address, &found, desired) || found != before))
         return false;
     lock->value = desired;
-    lock->unclaimed -= lock->unclaimed > 0;
+    ticket->replaces_unclaimed = lock->unclaimed > 0;
+    lock->unclaimed -= ticket->replaces_unclaimed;
     lock->exclusive = !ticket->shared;
     lock_add_holder(manager, lock, ticket, now_ns);
     lock_advance(manager, lock, now_ns);

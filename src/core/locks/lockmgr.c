@@ -96,10 +96,17 @@ uint64_t ticket_holder_id(const struct lockmgr_ticket *ticket)
     return hash_u64(hash_u64(le64_get(ticket->owner->id.bytes) ^ ticket->owner->id.user) ^ ticket->number);
 }
 
+/** Returns the memory ID that is sent to the owner, and expected in its claims. A restarted server does not know who held a lock, and the grants of detached
+ *  owners are passed around in tokens. Their ID therefore depends on the owner and its user, so that nobody else can claim the lock with a copy. */
+static uint64_t memory_id_for(const struct lockmgr *manager, const struct lock_owner *owner)
+{
+    return manager->options.memory_id ^ (owner->detached ? hash_u64(hash_u64(owner->id.user) ^ le64_get(owner->id.bytes + 8)) : 0);
+}
+
 static void fill_grant(const struct lockmgr *manager, const struct lockmgr_ticket *ticket, struct lockmgr_grant *result)
 {
     bool holds = ticket->state == TICKET_HELD;
-    *result = (struct lockmgr_grant){.memory_id = manager->options.memory_id, .acquired = holds, .value = holds ? ticket->lock->value : 0,
+    *result = (struct lockmgr_grant){.memory_id = memory_id_for(manager, ticket->owner), .acquired = holds, .value = holds ? ticket->lock->value : 0,
                                     .lease_ms = ticket->owner->lease_ms, .holder = holds ? ticket_holder_id(ticket) : 0};
 }
 
@@ -124,6 +131,9 @@ void ticket_drop(struct lockmgr *manager, struct lockmgr_ticket *ticket, uint64_
 {
     struct lockmgr_lock *lock = ticket->lock;
     ticket_reply(manager, ticket, LOCKMGR_DONE);
+    /* The claim may have come from a detached owner that had left before the restart. Reserve the place again, for the holder that it may belong to. */
+    if (lock && ticket->replaces_unclaimed && ticket->shared && ticket->owner->detached && manager->grace.heap_index)
+        lock->unclaimed++;
     if (lock)
         lock_remove_ticket(manager, ticket);
     ticket_free(manager, ticket);
@@ -151,9 +161,9 @@ static void ticket_on_timer(struct lockmgr *manager, struct lockmgr_ticket *tick
 /* ---- acquiring ---- */
 
 /** Returns true if the lock in the request was granted on the node's current memory, and not on memory that a restore has since replaced. */
-static bool is_same_memory(const struct lockmgr *manager, const struct lockmgr_request *request)
+static bool is_same_memory(const struct lockmgr *manager, const struct lock_owner *owner, const struct lockmgr_request *request)
 {
-    return request->memory_id == manager->options.memory_id || manager->options.never_restored;
+    return request->memory_id == memory_id_for(manager, owner) || (manager->options.never_restored && !owner->detached);
 }
 
 /** Returns true if a client's claim to hold the lock with this value can be valid. The lock word must be cached. */
@@ -172,6 +182,8 @@ static enum lockmgr_result reclaim_lock(struct lockmgr *manager, struct lockmgr_
 {
     if (!lock_load_word(manager, lock))
         return LOCKMGR_RETRY;
+    if (ticket->owner->detached && (!manager->grace.heap_index || lock->holders.count + lock->unclaimed == 0))
+        return LOCKMGR_DONE;
     if (!is_valid_claim(lock, value) || ticket->shared == ((value & LOCKMGR_EXCLUSIVE) == LOCKMGR_EXCLUSIVE))
         return LOCKMGR_DONE;
     return lock_reclaim(manager, lock, ticket, now_ns) ? LOCKMGR_DONE : LOCKMGR_RETRY;
@@ -185,6 +197,16 @@ static void ticket_arm_timeout(struct lockmgr *manager, struct lockmgr_ticket *t
     timers_set(&manager->timers, &ticket->timer, ticket->until_ns > now_ns + more_ns ? ticket->until_ns : now_ns + more_ns);
 }
 
+/** Marks a held ticket as lost if its lock word was overwritten. */
+static void ticket_check_word(struct lockmgr *manager, struct lockmgr_ticket *ticket, uint64_t now_ns)
+{
+    struct lockmgr_lock *lock = ticket->lock;
+    if (ticket->state != TICKET_HELD)
+        return;
+    lock_check_word(manager, lock, now_ns);
+    lock_free_if_unused(manager, lock);
+}
+
 /** Handles a repeated request for an existing ticket. */
 static enum lockmgr_result acquire_existing_ticket(struct lockmgr *manager, struct lockmgr_ticket *ticket, const struct lockmgr_request *request,
                                                    uint64_t now_ns,
@@ -193,6 +215,8 @@ static enum lockmgr_result acquire_existing_ticket(struct lockmgr *manager, stru
     if (ticket->address != request->address || ticket->shared != request->shared)
         return LOCKMGR_MISUSE;
     ticket_reply(manager, ticket, LOCKMGR_DONE);
+    if (ticket->owner->detached)
+        ticket_check_word(manager, ticket, now_ns); /* detached owners renew by repeating their request */
     if (ticket->state == TICKET_REPLACED) {
         ticket_free(manager, ticket);
         return LOCKMGR_REPLACED;
@@ -215,7 +239,7 @@ static enum lockmgr_result try_acquire(struct lockmgr *manager, struct lockmgr_l
 {
     lock_check_word(manager, lock, now_ns); /* the word may have been overwritten since the current waiters were queued */
     if (request->value)
-        return is_same_memory(manager, request) ? reclaim_lock(manager, lock, ticket, request->value, now_ns) : LOCKMGR_DONE;
+        return is_same_memory(manager, ticket->owner, request) ? reclaim_lock(manager, lock, ticket, request->value, now_ns) : LOCKMGR_DONE;
     lock_enqueue(manager, lock, ticket);
     lock_advance(manager, lock, now_ns);
     if (ticket->state == TICKET_REPLACED)
@@ -258,14 +282,21 @@ enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn
                              struct lockmgr_grant *grant, struct lockmgr_ticket **ticket)
 {
     struct lock_owner *owner = owner_find(manager, &request->id);
+    if (!owner && request->detached && manager->detached_counts[request->user] >= LOCKMGR_DETACHED_MAX)
+        return LOCKMGR_TOO_MANY_OWNERS;
     if (!owner)
-        owner = owner_create(manager, &request->id);
+        owner = owner_create(manager, request);
     if (!owner)
         return LOCKMGR_NO_MEMORY;
+    if (owner->detached != request->detached)
+        return LOCKMGR_MISUSE;
     if (!owner_renew(manager, owner, conn, request->lease_ms, now_ns))
         return LOCKMGR_NEWER_CONNECTION;
     struct lockmgr_ticket *known = ticket_find(manager, owner, request->ticket);
-    return known ? acquire_existing_ticket(manager, known, request, now_ns, grant, ticket) : acquire_new_ticket(manager, owner, request, now_ns, grant, ticket);
+    enum lockmgr_result result =
+        known ? acquire_existing_ticket(manager, known, request, now_ns, grant, ticket) : acquire_new_ticket(manager, owner, request, now_ns, grant, ticket);
+    owner_free_if_unused(manager, owner, now_ns);
+    return result;
 }
 
 void lockmgr_attach_request(struct lockmgr_ticket *ticket, void *request)
@@ -281,7 +312,7 @@ static enum lockmgr_result release_unreclaimed_lock(struct lockmgr *manager, str
                                                     bool *held)
 {
     bool exclusive = (request->value & LOCKMGR_EXCLUSIVE) == LOCKMGR_EXCLUSIVE;
-    if (!request->value || !is_same_memory(manager, request))
+    if (!request->value || !is_same_memory(manager, owner, request))
         return LOCKMGR_DONE;
     struct lockmgr_lock *lock = lock_get(manager, request->address);
     if (!lock)
@@ -306,7 +337,7 @@ enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn
     bool may_be_known = request->value && manager->grace.heap_index; /* an earlier server may have granted the lock */
     *held = false;
     if (!owner && may_be_known)
-        owner = owner_create(manager, &request->id);
+        owner = owner_create(manager, request);
     if (!owner)
         return may_be_known ? LOCKMGR_NO_MEMORY : LOCKMGR_DONE;
     if (!owner_renew(manager, owner, conn, 0, now_ns))
@@ -319,6 +350,7 @@ enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn
     *held = ticket->state == TICKET_HELD;
     if (ticket->state != TICKET_RELEASED)
         ticket_drop(manager, ticket, now_ns);
+    owner_free_if_unused(manager, owner, now_ns);
     return LOCKMGR_DONE;
 }
 
@@ -333,13 +365,9 @@ enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *
     if (!owner_renew(manager, owner, conn, 0, now_ns))
         return LOCKMGR_NEWER_CONNECTION;
     for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link)) {
-        if (ticket->state == TICKET_HELD && ticket->timer.heap_index)
+        if (ticket->state == TICKET_HELD && ticket->timer.heap_index && !owner->detached)
             ticket_revoke(manager, ticket, now_ns);
-        struct lockmgr_lock *lock = ticket->state == TICKET_HELD ? ticket->lock : NULL;
-        if (lock) {
-            lock_check_word(manager, lock, now_ns);
-            lock_free_if_unused(manager, lock);
-        }
+        ticket_check_word(manager, ticket, now_ns);
         if (ticket->state != TICKET_LOST || *lost_count == LOCKMGR_REPLY_MAX)
             continue; /* the remaining lost tickets are reported in the next reply */
         lost[(*lost_count)++] = ticket->number;
@@ -401,6 +429,8 @@ enum lockmgr_conn_need lockmgr_connection_need(const struct lockmgr_conn *conn)
 {
     enum lockmgr_conn_need need = LOCKMGR_NEED_NOTHING;
     for (const struct lock_owner *owner = LIST_FIRST(&conn->owners); owner; owner = LIST_NEXT(owner, conn_link)) {
+        if (owner->detached)
+            continue;
         for (const struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket && need != LOCKMGR_NEED_CLOSE; ticket = LIST_NEXT(ticket, owner_link))
             need = ticket->state == TICKET_LOST ? LOCKMGR_NEED_CLOSE : LOCKMGR_NEED_CONNECTION;
     }
@@ -552,12 +582,15 @@ enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_option
 {
     struct lockmgr *manager = calloc(1, sizeof *manager);
     struct bucket *buckets = calloc((size_t)3 << BUCKETS_SHIFT, sizeof *buckets);
-    if (!manager || !buckets || !timers_reserve(&manager->timers, 2)) {
+    uint32_t *detached_counts = calloc(UINT16_MAX + 1, sizeof *detached_counts);
+    if (!manager || !buckets || !detached_counts || !timers_reserve(&manager->timers, 2)) {
+        free(detached_counts);
         free(buckets);
         free(manager);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks and their owners");
     }
     manager->options = *options;
+    manager->detached_counts = detached_counts;
     manager->owner_bucket = buckets;
     manager->ticket_bucket = buckets + ((size_t)1 << BUCKETS_SHIFT);
     manager->lock_bucket = buckets + ((size_t)2 << BUCKETS_SHIFT);
@@ -586,6 +619,7 @@ void lockmgr_close(struct lockmgr *manager)
         }
     }
     timers_free(&manager->timers);
+    free(manager->detached_counts);
     free(manager->owner_bucket);
     free(manager);
 }

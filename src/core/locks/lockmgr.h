@@ -6,6 +6,9 @@
  *  the owners are tracked here. They are lost when the server restarts, and clients then reclaim their locks. A claim is valid if the word still
  *  contains the client's lock number, since each acquisition of a free lock writes a new one.
  *
+ *  A detached owner belongs to no connection: its requests may arrive on any, and only its lease ends it. Since they may then arrive in any order, it
+ *  can claim a lock only while a restarted server waits for the earlier holders. Otherwise a late renewal would undo a release.
+ *
  *  This module does no I/O, reads no clock and is not thread-safe. It updates lock words through a callback, and retries if a snapshot or a transaction
  *  makes the callback refuse.
  *
@@ -25,6 +28,8 @@
 #define LOCKMGR_LEASE_MS 10000u
 #define LOCKMGR_LEASE_MS_MIN 1000u
 #define LOCKMGR_LEASE_MS_MAX 30000u
+#define LOCKMGR_DETACHED_LEASE_MS 5000u /* Default and maximum lease of a detached owner. */
+#define LOCKMGR_DETACHED_MAX 65536u     /* Maximum detached owners of one user. */
 #define LOCKMGR_RECONNECT_NS UINT64_C(1000000000) /* Time that an owner has to reconnect. */
 #define LOCKMGR_NAME_BYTES_MAX 256u
 #define LOCKMGR_NO_LIMIT_MS UINT32_MAX      /* Value of wait_ms for no timeout. */
@@ -61,8 +66,9 @@ enum lockmgr_result {
     LOCKMGR_RETRY,            /* No effect; retry. The lock word cannot be read now, a waiter's lease expired, or the server is stopping. */
     LOCKMGR_NO_MEMORY,        /* No effect: out of memory. */
     LOCKMGR_TOO_MANY_TICKETS, /* No effect: the owner already has LOCKMGR_TICKETS_MAX tickets. */
+    LOCKMGR_TOO_MANY_OWNERS,  /* No effect: the user already has LOCKMGR_DETACHED_MAX detached owners. */
     LOCKMGR_NEWER_CONNECTION, /* No effect: the owner has a newer connection. */
-    LOCKMGR_MISUSE,           /* No effect: the ticket belongs to another lock or mode. */
+    LOCKMGR_MISUSE,           /* No effect: the ticket belongs to another lock or mode, or the owner is of the other kind. */
     LOCKMGR_REPLACED,         /* Not acquired: the memory was replaced after the client started to wait. */
     LOCKMGR_DISCONNECTED      /* For waiters only: the connection has closed, or the owner has a newer one. */
 };
@@ -115,9 +121,10 @@ struct lockmgr_request {
     /* The remaining fields are used only to acquire. */
     uint64_t waited_ns;        /* How long the client has already waited, possibly on an earlier server. */
     bool shared;
+    bool detached;             /* The owner belongs to no connection. */
     uint32_t wait_ms, lease_ms;
     const char *name;          /* borrowed for the call */
-    uint16_t user;             /* Opaque; returned in lockmgr_holder.user. */
+    uint16_t user;             /* Number of the user. Returned in lockmgr_holder.user, and used to count detached owners. */
 };
 
 /** Acquires or reclaims a lock. If this returns LOCKMGR_WAITING, immediately attach a request to *ticket with lockmgr_attach_request(). */

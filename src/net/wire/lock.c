@@ -60,13 +60,15 @@ static bool decode_string(struct field_cursor *in, uint8_t tag, char **value, st
 
 static bool decode_take(Mcomp__V1__Take *take, struct field_cursor in, struct arena *arena)
 {
-    uint64_t shared = 0;
+    uint64_t shared = 0, detached = 0;
     bool ok = take_varint(&in, TAG_VARINT_1, &take->address) && decode_blob(&in, TAG_BYTES_2, &take->owner) &&
                 take_varint(&in, TAG_VARINT_3, &take->ticket) && take_varint(&in, TAG_VARINT_4, &shared) &&
                 decode_uint32(&in, WIRE_TAG_VARINT(5), &take->wait_ms) && decode_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
                 decode_string(&in, WIRE_TAG_BYTES(7), &take->name, arena) && take_varint(&in, WIRE_TAG_VARINT(8), &take->value) &&
-                decode_fixed64(&in, TAG_FIXED64(9), &take->memory) && take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us);
+                decode_fixed64(&in, TAG_FIXED64(9), &take->memory) && take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us) &&
+                take_varint(&in, WIRE_TAG_VARINT(11), &detached);
     take->shared = shared != 0;
+    take->detached = detached != 0;
     return ok && in.at == in.end;
 }
 

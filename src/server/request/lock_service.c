@@ -19,6 +19,7 @@
 /* Time for clients to reclaim their locks after a restart. It is longer than for a single lost connection, because all clients reconnect at
  * once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing harm. */
 #define GRACE_NS UINT64_C(5000000000)
+_Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000), "a restart must not shorten the lease of a detached owner");
 #define TICKET_BYTES 10u        /* Maximum length of a ticket as a varint. */
 #define RESTORE_POLL_NS 50000000u        /* Interval for checking whether a restore has finished. */
 
@@ -64,9 +65,9 @@ enum mcomp_status check_take(const struct node *node, const struct wire_request 
     enum mcomp_status code = check_ticket(node, take->address, &take->owner, take->ticket, err);
     if (code != MCOMP_OK)
         return code;
-    if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > LOCKMGR_LEASE_MS_MAX))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, LOCKMGR_LEASE_MS_MIN,
-                       LOCKMGR_LEASE_MS_MAX);
+    uint32_t lease_ms_max = take->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS_MAX;
+    if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > lease_ms_max))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, LOCKMGR_LEASE_MS_MIN, lease_ms_max);
     size_t name_bytes = strlen(take->name);
     if (name_bytes > LOCKMGR_NAME_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u", name_bytes, LOCKMGR_NAME_BYTES_MAX);
@@ -103,6 +104,9 @@ static const struct {
     [LOCKMGR_TOO_MANY_TICKETS] = {MCOMP_FAILED_PRECONDITION,
     "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
                                                 "another client"},
+    /* Clients would repeat RESOURCE_EXHAUSTED, and hold up the releases behind it. */
+    [LOCKMGR_TOO_MANY_OWNERS] = {MCOMP_FAILED_PRECONDITION,
+                                 "the user holds or waits for 65536 locks on this node through gRPC, which is the maximum: release some"},
     [LOCKMGR_RETRY] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
                                          "stopping; send it again"},
     [LOCKMGR_REPLACED] = {MCOMP_NOT_FOUND,
@@ -274,7 +278,7 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
         .value = params->value,
                                         .memory_id = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
                                         .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
-                                        .user = caller->client.who};
+                                        .user = caller->client.who, .detached = params->detached};
     struct lockmgr_grant grant = {0};
     struct lockmgr_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();

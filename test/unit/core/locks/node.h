@@ -32,6 +32,7 @@ struct node {
     bool locked; /* if true, lock words can be neither read nor written */
     bool replaced; /* the memory was replaced since the previous server ran */
     uint32_t changes;
+    uint64_t bytes_max; /* memory limit of the server, or 0 for 1 MiB */
 };
 
 static inline bool node_read(void *arg, uint64_t address, uint64_t *found)
@@ -74,7 +75,7 @@ static inline void node_start(struct node *node, struct lockmgr_callbacks calls,
     calls.reserve = node_reserve;
     calls.arg = node;
     struct lockmgr_options options = {.callbacks = calls, .memory_id = node->memory, .utc_ns = 1800000000u * SECOND + node->now_ns, .grace_ns = grace_ns,
-                                     .replaced = node->replaced, .bytes_max = 1 << 20, .seed = 12345};
+                                     .replaced = node->replaced, .bytes_max = node->bytes_max ? node->bytes_max : 1 << 20, .seed = 12345};
     lockmgr_close(node->owners);
     assert_int_equal(lockmgr_open(&node->owners, &options, node->now_ns, &err), MCOMP_OK);
 }

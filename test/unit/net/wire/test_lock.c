@@ -54,6 +54,7 @@ static void take_requests_are_decoded(void **state)
         take.owner = (ProtobufCBinaryData){sizeof owner, owner};
         take.ticket = take.memory = edges[EDGES - 1 - i];
         take.shared = i % 2;
+        take.detached = i % 3 == 1;
         take.wait_ms = take.lease_ms = (uint32_t)edges[i];
         take.name = i % 3 ? (char *)"worker 7" : (char *)"";
         struct wire_request request = check_decoding(&message, frame);
