@@ -12,9 +12,9 @@ string(REGEX REPLACE "\nservice [A-Za-z]+ {(\n [^\n]*|\n)*\n}" "" text "${text}"
 file(WRITE ${name}.proto "${text}")
 execute_process(COMMAND ${PROTOC_C} --c_out=. ${name}.proto RESULT_VARIABLE failed)
 
-# The original file's FileDescriptorSet, as the elements of a C array.
+# The original file's FileDescriptorSet, as the elements of a C array. It includes the comments, which tools show to their users.
 if(NOT failed)
-  execute_process(COMMAND ${PROTOC_C} --proto_path=${ROOT} --descriptor_set_out=${name}.descriptor ${PROTO} RESULT_VARIABLE failed)
+  execute_process(COMMAND ${PROTOC_C} --proto_path=${ROOT} --include_source_info --descriptor_set_out=${name}.descriptor ${PROTO} RESULT_VARIABLE failed)
 endif()
 if(failed)
   message(FATAL_ERROR "cannot compile ${PROTO}")

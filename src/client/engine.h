@@ -171,6 +171,7 @@ struct query {
     uint64_t sent_ns;
     uint64_t begun_ns;   /* with waited_us */
     uint64_t *waited_us; /* a field of the message that says how long ago that was, whenever it is sent. NULL: there is none */
+    uint32_t sends;      /* how often it has been sent */
     bool changes; /* something at the node, so it is never repeated */
 };
 

@@ -36,6 +36,7 @@ uint8_t *query_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     struct query *query = piece->op->query;
     query->sent_ns = clock_mono_ns();
+    query->sends++;
     if (query->waited_us)
         *query->waited_us = (query->sent_ns - query->begun_ns) / 1000u;
     return piece_put_request(out, piece, timeout_ms, &query->request);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A token is the unpadded base64url encoding of: the kind, the length of the name, the name, the numbers as varints, and the CRC-32C of all that. */
+/** A token is the unpadded base64url encoding of: the kind, the length of the name as a varint, the name, the numbers as varints, and the CRC-32C of all that. */
 #include "server/gateway/token.h"
 
 #include <string.h>
@@ -8,9 +8,9 @@
 #include "base/le.h"
 #include "base/varint.h"
 
-#define HEADER_BYTES 2u
+#define HEADER_BYTES_MAX 3u
 #define CHECKSUM_BYTES 4u
-#define BINARY_BYTES_MAX (HEADER_BYTES + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
+#define BINARY_BYTES_MAX (HEADER_BYTES_MAX + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
 #define ENCODED_BYTES_MAX ((BINARY_BYTES_MAX * 4 + 2) / 3)
 
 _Static_assert(ENCODED_BYTES_MAX < TOKEN_TEXT_BYTES, "the longest token fits, with a NUL");
@@ -55,8 +55,8 @@ static size_t decode_base64(uint8_t *binary, ProtobufCBinaryData text)
 ProtobufCBinaryData token_format(const struct token *token, char text[TOKEN_TEXT_BYTES])
 {
     size_t name_bytes = strnlen(token->name, TOKEN_NAME_BYTES_MAX), count = TOKEN_NUMBERS_MAX;
-    uint8_t binary[BINARY_BYTES_MAX] = {(uint8_t)token->kind, (uint8_t)name_bytes};
-    uint8_t *end = mempcpy(binary + HEADER_BYTES, token->name, name_bytes);
+    uint8_t binary[BINARY_BYTES_MAX] = {(uint8_t)token->kind};
+    uint8_t *end = mempcpy(varint_put(binary + 1, name_bytes), token->name, name_bytes);
     while (count > 0 && token->numbers[count - 1] == 0)
         count--;
     for (size_t i = 0; i < count; i++)
@@ -72,16 +72,17 @@ bool token_parse(struct token *token, enum token_kind kind, ProtobufCBinaryData 
     uint8_t binary[BINARY_BYTES_MAX];
     size_t bytes = text.len <= ENCODED_BYTES_MAX ? decode_base64(binary, text) : 0;
     *token = (struct token){.kind = kind};
-    if (bytes < HEADER_BYTES + CHECKSUM_BYTES)
+    if (bytes <= CHECKSUM_BYTES)
         return false;
     bytes -= CHECKSUM_BYTES;
-    size_t name_bytes = binary[1];
     if (le32_get(binary + bytes) != crc32c(0, binary, bytes) || binary[0] != kind)
         return false;
-    if (name_bytes > TOKEN_NAME_BYTES_MAX || name_bytes > bytes - HEADER_BYTES || memchr(binary + HEADER_BYTES, 0, name_bytes))
+    struct varint_cursor in = {binary + 1, binary + bytes};
+    uint64_t name_bytes;
+    if (!varint_take(&in, &name_bytes) || name_bytes > TOKEN_NAME_BYTES_MAX || name_bytes > (size_t)(in.end - in.at) || memchr(in.at, 0, name_bytes))
         return false;
-    memcpy(token->name, binary + HEADER_BYTES, name_bytes);
-    struct varint_cursor in = {binary + HEADER_BYTES + name_bytes, binary + bytes};
+    memcpy(token->name, in.at, name_bytes);
+    in.at += name_bytes;
     for (size_t i = 0; in.at < in.end; i++)
         if (i == TOKEN_NUMBERS_MAX || !varint_take(&in, &token->numbers[i]))
             return false;

@@ -11,9 +11,9 @@
 
 #include "base/err.h"
 
-#define TOKEN_NAME_BYTES_MAX 128u
+#define TOKEN_NAME_BYTES_MAX 256u
 #define TOKEN_NUMBERS_MAX 8u
-#define TOKEN_TEXT_BYTES 320u
+#define TOKEN_TEXT_BYTES 464u
 
 /** These values are part of each token, and never change. */
 enum token_kind { TOKEN_JOB = 1, TOKEN_LOCK = 2, TOKEN_LOCK_WATCH = 3, TOKEN_DICTIONARY_PAGE = 4, TOKEN_JOB_PAGE = 5, TOKEN_SNAPSHOT_PAGE = 6 };

@@ -45,10 +45,13 @@ rpc_handler handle_append_log, handle_read_log;
 /* transact.c, batch.c */
 rpc_handler handle_transact, handle_batch;
 
-/* locks.c */
+/* acquire_lock.c, held_lock.c, watch_lock.c */
 rpc_handler handle_acquire_lock, handle_renew_lock, handle_release_lock, handle_watch_lock;
 
 /* manage_resources.c */
 rpc_handler handle_create_resource, handle_describe_resource, handle_drop_resource;
+
+/* health.c, reflection.c */
+rpc_handler handle_health_check, handle_health_watch, handle_reflection;
 
 #endif
