@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Learns of nodes that were added to the grid after the handle's configuration was written. */
+#include "client/growth.h"
+
 #include "client/submit.h"
 #include "config/endpoint.h"
 
@@ -33,11 +35,9 @@ static bool append_node_locked(struct mcomp *grid, uint32_t number, const Mcomp_
     return true;
 }
 
-static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+/** Returns false if the result is malformed. */
+static bool learn_nodes(struct mcomp *grid, const Mcomp__V1__StatusResult *result)
 {
-    struct refresh *refresh = query->arg;
-    struct mcomp *grid = refresh->grid;
-    const Mcomp__V1__StatusResult *result = response->node_status;
     size_t count = grid->config.nodes + result->n_added_nodes;
     if (count > GRID_NODES_MAX || grid->config.segment_size > (uint64_t)INT64_MAX / count)
         return false;
@@ -48,8 +48,15 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     uint32_t listed = config_listed_nodes(&grid->config); /* a process that does not serve its node reports the count, but no addresses */
     config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     config_raise_node_count(&grid->config, (uint32_t)count);
-    refresh->is_done = true;
     return true;
+}
+
+static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct refresh *refresh = query->arg;
+    bool is_valid = learn_nodes(refresh->grid, response->node_status);
+    refresh->is_done |= is_valid;
+    return is_valid;
 }
 
 static void on_completed(void *arg, const struct mcomp_completion *completion)
@@ -81,6 +88,20 @@ enum mcomp_status mcomp_refresh_nodes(struct mcomp *grid, uint32_t timeout_ms, s
     mcomp_queue_cancel(queue);
     mcomp_queue_close(queue);
     return status;
+}
+
+static bool handle_single_status(const struct query *query, const Mcomp__V1__Response *response)
+{
+    return learn_nodes(query->arg, response->node_status);
+}
+
+enum mcomp_status queue_refresh_nodes(struct mcomp_queue *queue, uint32_t node, struct nodes_query *state, uint32_t timeout_ms, mcomp_callback callback,
+                                      void *arg, struct mcomp_error *error)
+{
+    state->request = (Mcomp__V1__StatusQuery)MCOMP__V1__STATUS_QUERY__INIT;
+    state->request.added_nodes = true;
+    state->query = query_create(WIRE_OP_STATUS, &state->request, handle_single_status, queue->grid);
+    return submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = node, .query = &state->query}, timeout_ms, callback, arg, error);
 }
 
 uint32_t mcomp_total_nodes(const struct mcomp *grid)

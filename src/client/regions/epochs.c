@@ -120,6 +120,20 @@ enum mcomp_status mcomp_region_check(struct mcomp_region *region, uint32_t timeo
     return region_check_part(region, 0, region->info.bytes, timeout_ms, error ? error : &local_error);
 }
 
+enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct region_epoch known[GRID_NODES_MAX];
+    uint32_t nodes = mcomp_total_nodes(grid);
+    for (uint32_t node = 0; node < nodes; node++) /* epochs count only if they were known before the entry is read */
+        region_io_get_epoch(grid, node, &known[node]);
+    enum mcomp_status status = mcomp_region_open(grid, name, region, timeout_ms, error);
+    for (uint32_t node = 0; status == MCOMP_OK && node < nodes; node++) {
+        atomic_store(&(*region)->epochs[node].remote, known[node].remote);
+        atomic_store(&(*region)->epochs[node].local, known[node].local);
+    }
+    return status;
+}
+
 /** A read or write with a deadline. */
 struct transfer_params {
     bool write;

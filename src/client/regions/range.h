@@ -17,6 +17,11 @@ MUST_CHECK enum mcomp_status region_open_range(struct mcomp *grid, uint64_t addr
 /** Like mcomp_region_check(), for a nonempty part of the region. Contacts only the nodes of that part, and the directory's node. */
 MUST_CHECK enum mcomp_status region_check_part(struct mcomp_region *region, uint64_t offset, uint64_t length, uint32_t timeout_ms, struct mcomp_error *error);
 
+/** Like mcomp_region_open(), and the handle can be used on a queue at once, for those nodes that have been contacted before. The others refuse the first
+ *  request with ABORTED; open the region again then. Unlike mcomp_region_check(), this contacts only the directory's node. */
+MUST_CHECK enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms,
+                                                  struct mcomp_error *error);
+
 /** Guards a transaction until it is reset: it fails with ABORTED and MCOMP_TXN_NOT_DONE unless the region is known to still own its memory. Unlike
  *  mcomp_region_fence(), this adds no comparison to the transaction. */
 void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn);

@@ -17,6 +17,7 @@
 #define RPC_LONG_POLL_MS_MAX 30000u
 
 struct config;
+struct identity;
 struct rpc;
 
 /** Starts a call. The request has no unknown fields, its strings are UTF-8, and only its sint64 fields may be negative. It lives as long as the call. */
@@ -35,6 +36,9 @@ struct ev_loop *rpc_loop(const struct rpc *rpc);
 /** Return the configuration of this process, and the number of its node. */
 const struct config *rpc_config(const struct rpc *rpc);
 uint32_t rpc_node(const struct rpc *rpc);
+
+/** Returns the caller's identity. Its role is IDENTITY_NONE without TLS. */
+const struct identity *rpc_caller(const struct rpc *rpc);
 
 /** Returns true once the gateway has begun to shut down. */
 bool rpc_is_shutting_down(const struct rpc *rpc);
@@ -72,6 +76,9 @@ void rpc_fail_no_memory(struct rpc *rpc);
 /** Fails a call with an error of libmcomp. Unless `outcome` is MCOMP_NOT_DONE, the status becomes UNKNOWN, or DEADLINE_EXCEEDED at the deadline. */
 void rpc_fail_with(struct rpc *rpc, const struct mcomp_error *error, enum mcomp_outcome outcome);
 
+/** Records that a part of the call has been applied. Any later failure, even by rpc_fail(), then has an unknown outcome. */
+void rpc_mark_applied(struct rpc *rpc);
+
 /** Returns MCOMP_NOT_DONE if the error has spans and all of them say so, and MCOMP_MAYBE otherwise. */
 enum mcomp_outcome outcome_of_error(const struct mcomp_error *error);
 
@@ -80,10 +87,6 @@ enum mcomp_outcome outcome_of_error(const struct mcomp_error *error);
 /** Sets the function that is called, at most once, if the call should finish early: the caller has gone, or the gateway shuts down. A long poll then stops
  *  waiting, and returns an empty result. Calls without such a function run to their end. Check rpc_is_interrupted() before starting to wait. */
 void rpc_on_interrupt(struct rpc *rpc, void (*interrupt)(void *arg), void *arg);
-
-/** Marks the call as a long poll that holds a lane on `node`, or with MCOMP_NO_NODE as one that no longer does. If a write of the same user finds no free
- *  session on that node, the oldest such call is interrupted. */
-void rpc_hold_lane(struct rpc *rpc, uint32_t node);
 
 /** Returns true if the call should finish early. Worker threads may call this. */
 bool rpc_is_interrupted(const struct rpc *rpc);
@@ -97,10 +100,13 @@ bool rpc_is_cancelled(const struct rpc *rpc);
  *  call or finish it. If the deadline passes or the caller goes before a thread is free, neither runs, and the call is failed as by rpc_fail(). */
 void rpc_run_blocking(struct rpc *rpc, void (*work)(void *arg), void (*done)(void *arg), void *arg);
 
+/** Like rpc_run_blocking(), for a step of a snapshot fetch. All fetches share four threads, which do not count against their users'. */
+void rpc_run_fetch(struct rpc *rpc, void (*work)(void *arg), void (*done)(void *arg), void *arg);
+
 /* ---- streams of responses ---- */
 
 /** Sends one response of a streaming method, and calls sent(arg) from the loop once the connection has taken it, or the call is cancelled. Only one may be in
- *  flight, unless `sent` is NULL. Returns false, without a callback, if there is no memory. */
+ *  flight, unless `sent` is NULL. If the call finishes first, there is no callback. Returns false, without one, if there is no memory. */
 MUST_CHECK bool rpc_send(struct rpc *rpc, const ProtobufCMessage *response, void (*sent)(void *arg), void *arg);
 
 /** Finishes a streaming call with OK. */

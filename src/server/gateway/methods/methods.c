@@ -8,9 +8,9 @@
 #define GRID(Name, name, flags) {"/mcomp.api.v1.GridService/" #Name, &mcomp__api__v1__##name##_request__descriptor, handle_##name, flags}
 
 static const struct method methods[] = {
-    // GRID(Read, read, 0),
-    // GRID(Write, write, 0),
-    // GRID(GetGrid, get_grid, 0),
+    GRID(Read, read, METHOD_READ_ONLY),
+    GRID(Write, write, 0),
+    GRID(GetGrid, get_grid, METHOD_READ_ONLY),
 
     // GRID(TakeSnapshot, take_snapshot, METHOD_NO_DEFAULT_DEADLINE),
     // GRID(ListSnapshots, list_snapshots, 0),
@@ -60,4 +60,11 @@ const struct method *method_find(const char *path)
         if (strcmp(method->path, path) == 0)
             return method;
     return NULL;
+}
+
+const struct method *method_list(size_t *count)
+{
+    _Static_assert(sizeof methods / sizeof *methods <= METHODS_MAX, "each method has its counters");
+    *count = sizeof methods / sizeof *methods - 1;
+    return methods;
 }

@@ -5,6 +5,8 @@
 
 #include "server/gateway/rpc.h"
 
+#define METHODS_MAX 64u
+
 enum method_flags {
     METHOD_NO_DEFAULT_DEADLINE = 1, /* without grpc-timeout, the call may take any time */
     METHOD_READ_ONLY = 2,           /* a failed call has never been applied */

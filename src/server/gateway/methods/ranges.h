@@ -46,6 +46,9 @@ MUST_CHECK enum mcomp_status range_check(const struct range *range, const struct
  *  with ABORTED and MCOMP_TXN_NOT_DONE, call this again: it looks the region up anew. */
 void range_resolve(struct rpc *rpc, struct range *range, void (*ready)(void *arg), void *arg);
 
+/** Makes the caller's handle learn of added nodes, and calls `callback`. If the query cannot be sent, fails the call instead. */
+void range_refresh_nodes(struct rpc *rpc, mcomp_callback callback, void *arg);
+
 /** The epochs for a transaction on several regions. Pass `epochs` to region_io_guard(). */
 struct range_guards {
     struct region_epoch epochs[GRID_NODES_MAX];
