@@ -14,7 +14,6 @@
 #include "base/text.h"
 #include "client/regions/range.h"
 #include "client/structures/open.h"
-#include "mcomp_lock.h"
 #include "server/gateway/rpc_internal.h"
 
 #define CACHED_MAX 1024u /* resources of each user, besides those that calls are using */
@@ -88,8 +87,7 @@ struct resource_cache {
     LIST_HEAD(bucket, entry) buckets[BUCKETS];
 };
 
-static const char *const kind_names[] = {
-    [RESOURCE_REGION] = "region", [RESOURCE_DICTIONARY] = "dictionary", [RESOURCE_QUEUE] = "queue", [RESOURCE_LOG] = "log", [RESOURCE_LOCK] = "lock"};
+static const char *const kind_names[] = {[RESOURCE_REGION] = "region", [RESOURCE_DICTIONARY] = "dictionary", [RESOURCE_QUEUE] = "queue", [RESOURCE_LOG] = "log"};
 
 /* ---- names ---- */
 
@@ -98,19 +96,19 @@ static bool is_letter(uint8_t c)
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
 }
 
-static bool is_name_character(enum resource_kind kind, uint8_t c)
+static bool is_name_character(uint8_t c)
 {
-    return is_letter(c) || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' || c == '/' || (c == '+' && kind == RESOURCE_LOCK);
+    return is_letter(c) || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' || c == '/';
 }
 
 enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err)
 {
-    size_t limit = kind == RESOURCE_LOCK ? RESOURCE_NAME_BYTES - 1 : kind == RESOURCE_REGION ? MCOMP_REGION_NAME_BYTES - 1 : MCOMP_DICT_NAME_MAX;
+    size_t limit = kind == RESOURCE_REGION ? MCOMP_REGION_NAME_BYTES - 1 : MCOMP_DICT_NAME_MAX;
     size_t valid = 0;
     char shown[TEXT_QUOTE_BYTES];
     if (name.len == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the %s is required", kind_names[kind]);
-    while (valid < name.len && valid < limit && is_name_character(kind, name.data[valid]))
+    while (valid < name.len && valid < limit && is_name_character(name.data[valid]))
         valid++;
     if (valid == name.len && (kind != RESOURCE_REGION || is_letter(name.data[0]))) {
         *(char *)mempcpy(text, name.data, name.len) = 0;
@@ -118,8 +116,7 @@ enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryDa
     }
     text_escape(shown, sizeof shown, (const char *)name.data, name.len);
     return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/'%s", shown,
-                   kind_names[kind], kind == RESOURCE_LOCK ? MCOMP_REGION_NAME_BYTES - 1 : limit,
-                   kind == RESOURCE_REGION || kind == RESOURCE_LOCK ? ", beginning with a letter" : "");
+                   kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "");
 }
 
 /* ---- lookups, on a worker thread ---- */
@@ -128,11 +125,6 @@ enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryDa
 static struct mcomp_dict *structure_of(const struct resource *resource)
 {
     return resource->kind == RESOURCE_DICTIONARY ? resource->dict : resource->kind == RESOURCE_QUEUE ? (void *)resource->jobs : (void *)resource->log;
-}
-
-static bool is_structure(enum resource_kind kind)
-{
-    return kind != RESOURCE_REGION && kind != RESOURCE_LOCK;
 }
 
 enum mcomp_status resource_open_dictionary(struct mcomp *grid, const char *name, bool create, struct mcomp_dict **dict, uint32_t timeout_ms,
@@ -155,10 +147,8 @@ static enum mcomp_status open_resource(struct lookup *lookup, struct resource *r
         return resource_open_dictionary(lookup->grid, resource->name, lookup->create, &resource->dict, lookup->timeout_ms, &lookup->error);
     case RESOURCE_QUEUE:
         return mcomp_jobs_open(lookup->grid, resource->name, &queue_options, &resource->jobs, lookup->timeout_ms, &lookup->error);
-    case RESOURCE_LOG:
-        return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms, &lookup->error);
     default:
-        return mcomp_lock_find(lookup->grid, resource->name, &resource->lock_address, lookup->timeout_ms, &lookup->error);
+        return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms, &lookup->error);
     }
 }
 
@@ -176,7 +166,7 @@ static enum mcomp_status open_handle(struct lookup *lookup)
         free(handle);
         return status;
     }
-    if (is_structure(handle->resource.kind))
+    if (handle->resource.kind != RESOURCE_REGION)
         structure_of(&handle->resource)->must_exist = true; /* the calls that share it differ in whether they may create it */
     lookup->found = handle;
     return MCOMP_OK;
@@ -207,7 +197,7 @@ static void release_handle(struct handle *handle)
         mcomp_dict_close(handle->resource.dict);
     else if (handle->resource.kind == RESOURCE_QUEUE)
         mcomp_jobs_close(handle->resource.jobs);
-    else if (handle->resource.kind == RESOURCE_LOG)
+    else
         mcomp_log_close(handle->resource.log);
     free(handle);
 }
@@ -354,7 +344,7 @@ static bool start_lookup(struct entry *entry)
     struct lookup *lookup = malloc(sizeof *lookup);
     if (!lookup)
         return false;
-    struct handle *stale = is_structure(entry->kind) ? entry->handle : NULL;
+    struct handle *stale = entry->kind != RESOURCE_REGION ? entry->handle : NULL;
     bool is_slow = entry->timeout.code != MCOMP_OK || stale;
     *lookup = (struct lookup){.task = {.work = run_lookup, .done = on_lookup_done, .speed = is_slow ? BLOCKING_SLOW : BLOCKING_QUICK}, .entry = entry,
                               .grid = cache->client->grid, .stale = retain_handle(stale), .timeout_ms = entry->timeout_ms};
@@ -392,10 +382,9 @@ static bool has_timed_out(const struct lookup *lookup)
 /** Returns true if the lookup has the answer for this call. */
 static bool answers_waiter(const struct lookup *lookup, const struct waiter *waiter)
 {
-    bool is_current = waiter->since_ns <= lookup->start_ns;
     if (lookup->found)
-        return is_current || lookup->entry->kind != RESOURCE_LOCK;
-    if (has_timed_out(lookup) || !is_current)
+        return true;
+    if (has_timed_out(lookup) || waiter->since_ns > lookup->start_ns)
         return false;
     if (lookup->status == MCOMP_NOT_FOUND && !waiter->create)
         return true;
@@ -425,7 +414,7 @@ static void record_result(struct entry *entry, struct lookup *lookup)
     entry->timeout_ms = FIRST_TIMEOUT_MS;
     if (lookup->found)
         retain_handle(lookup->found)->lookup_ns = lookup->start_ns;
-    set_handle(entry, entry->kind == RESOURCE_LOCK ? NULL : lookup->found);
+    set_handle(entry, lookup->found);
 }
 
 static void on_lookup_done(struct blocking_task *task)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A per-user cache of open regions, dictionaries, queues, logs and lock addresses.
+/** A per-user cache of open regions, dictionaries, queues and logs.
  *
  *  libmcomp opens and refreshes these only with blocking calls, so the gateway runs them on worker threads. Calls that need the same name share one. A name
- *  that does not exist is never cached, and neither is the address of a lock, since no node would notice that it is stale. Blocking calls on
- *  a cached handle never recreate a dropped resource: they fail with NOT_FOUND. For the gateway's thread only. */
+ *  that does not exist is never cached. Blocking calls on a cached handle never recreate a dropped resource: they fail with NOT_FOUND.
+ *  For the gateway's thread only. */
 #ifndef SERVER_GATEWAY_RESOURCES_H
 #define SERVER_GATEWAY_RESOURCES_H
 
@@ -12,9 +12,9 @@
 #include "mcomp_region.h"
 #include "server/gateway/rpc.h"
 
-#define RESOURCE_NAME_BYTES 96u /* including the NUL; a lock has a region's name and an offset */
+#define RESOURCE_NAME_BYTES MCOMP_REGION_NAME_BYTES
 
-enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG, RESOURCE_LOCK };
+enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG };
 
 /** An open resource. It stays open until all calls that obtained it have finished. */
 struct resource {
@@ -25,7 +25,6 @@ struct resource {
         struct mcomp_dict *dict; /* a dictionary or a cache */
         struct mcomp_jobs *jobs;
         struct mcomp_log *log;
-        uint64_t lock_address;
     };
 };
 
