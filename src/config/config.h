@@ -116,6 +116,7 @@ struct config {
                                        FRAME_OVERHEAD_BYTES, default 256 MiB */
         uint32_t metrics_port;      /* of http://…/metrics, at the node's address; 0 = none (default) */
         uint32_t second_metrics_port; /* the same of second processes, at second_address */
+        bool grpc;                  /* serve the gRPC API; default true */
     } server;
     struct {
         uint64_t interval_ns; /* 0 = only on request; default 60 s */

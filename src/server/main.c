@@ -12,6 +12,7 @@
 #include "net/tls/context.h"
 #include "server/conn/tenants.h"
 #include "server/council/member.h"
+#include "server/gateway/gateway.h"
 #include "server/join/count_file.h"
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
@@ -77,11 +78,14 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     rights_init(config);
     /* metrics have a door, too */
     uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (tls_context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
-    daemon_need_descriptors(config->server.max_connections + others,
+    daemon_need_descriptors(config->server.max_connections + gateway_descriptors_max(config) + others,
                             "fewer file descriptors than max_connections needs: raise the hard limit or lower max_connections");
     enum mcomp_status code = membership_open(&(struct member){config, node, own->second, own->restore_path}, &err);
     if (code == MCOMP_OK)
+        code = gateway_start(config, node, &err);
+    if (code == MCOMP_OK)
         code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
+    gateway_stop();
     joiner_stop();
     bool in_time = code != MCOMP_ABORTED || !signals_stop_pending();
     if (code != MCOMP_OK && in_time) {

@@ -3,13 +3,39 @@
 
 #include "base/log.h"
 #include "net/daemon/notify.h"
+#include "server/gateway/gateway.h"
 
 #define PING_INTERVAL_S 5. /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
 
+static void gateway_stopped_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    struct process *process = watcher->data;
+    ev_async_stop(loop, watcher);
+    process->stop(process->arg);
+}
+
+/** Called on the gateway's thread. */
+static void report_gateway_stopped(void *arg)
+{
+    struct process *process = arg;
+    ev_async_send(process->loop, &process->gateway_stopped);
+}
+
+/** Stops the gateway first, because its calls need the node. A second signal does not wait for it. */
 static void stop_cb(void *arg)
 {
     struct process *process = arg;
-    process->stop(process->arg);
+    bool is_first = !process->is_stopping;
+    process->is_stopping = true;
+    if (is_first && process->announce_stop)
+        process->announce_stop(process->arg);
+    if (is_first)
+        ev_async_start(process->loop, &process->gateway_stopped);
+    if (is_first && gateway_begin_stop(report_gateway_stopped, process))
+        return;
+    if (!is_first && ev_is_active(&process->gateway_stopped))
+        process->stop(process->arg); /* for the first signal */
+    gateway_stopped_cb(process->loop, &process->gateway_stopped, 0);
 }
 
 static void reopen_cb(void *arg)
@@ -21,6 +47,7 @@ static void reopen_cb(void *arg)
         return;
     if (process->server)
         server_renew_rights(process->server);
+    gateway_wake();
     metrics_renew_rights(process->metrics);
 }
 
@@ -39,6 +66,9 @@ void process_start(struct process *process)
 {
     double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
     notify_long_work(false); /* ends the startup work that lobby_wait() may have announced */
+    gateway_open();
+    ev_async_init(&process->gateway_stopped, gateway_stopped_cb);
+    process->gateway_stopped.data = process;
     process->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = process};
     daemon_signals_start(&process->signals, process->loop);
     ev_timer_init(&process->watchdog, watchdog_cb, period_s, period_s);
@@ -51,4 +81,6 @@ void process_stop(struct process *process)
 {
     ev_timer_stop(process->loop, &process->watchdog);
     notify_send("STOPPING=1");
+    gateway_stop();
+    ev_async_stop(process->loop, &process->gateway_stopped);
 }

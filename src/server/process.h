@@ -14,15 +14,18 @@ struct process {
     struct server *server;   /* borrowed; NULL while the process is not serving its node */
     struct metrics *metrics; /* borrowed; NULL if disabled */
     struct ev_loop *loop;    /* borrowed; the default loop */
-    void (*stop)(void *arg); /* Called on a termination signal. */
+    void (*stop)(void *arg); /* Called for each termination signal, once the gateway has stopped. */
+    void (*announce_stop)(void *arg); /* Called at once on the first one. May be NULL. */
     void *arg;
     struct daemon_signals signals;
     ev_timer watchdog;
+    ev_async gateway_stopped; /* Active while the gateway shuts down. */
+    bool is_stopping;
 };
 
-/** Starts handling signals and sending watchdog pings. Set the fields before `signals` first. */
+/** Opens the gateway, and starts handling signals and sending watchdog pings. Set the fields before `signals` first. */
 void process_start(struct process *process);
-/** Stops the watchdog, and tells the service manager that the process is stopping. */
+/** Stops the gateway and the watchdog, and tells the service manager that the process is stopping. */
 void process_stop(struct process *process);
 
 #endif

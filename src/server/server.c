@@ -18,6 +18,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/council/member.h"
+#include "server/gateway/http2/server.h"
 #include "server/join/membership.h"
 #include "server/journal/replicated.h"
 #include "server/migration/shared.h"
@@ -480,6 +481,10 @@ static uint64_t first_id(const struct channel *channel)
 void server_tell_refused(const struct node *node, struct channel *channel, enum mcomp_status code, const char *why)
 {
     uint8_t frame[REPLY_SMALL_BYTES];
+    if (channel_is_http2(channel)) {
+        http2_send_refusal(channel, code, why);
+        return;
+    }
     struct wire_request none = {.op = WIRE_OP_NONE, .id = code == MCOMP_UNAUTHENTICATED ? first_id(channel) : 0};
     const struct iovec answer = {frame, (size_t)(reply_put_error(node, frame, &none, code, why) - frame)};
     (void)channel_send(channel, &answer, 1);

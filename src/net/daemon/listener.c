@@ -208,6 +208,10 @@ static void refuse(struct listener *listener, struct channel *channel, const str
 static void serve(void *arg, struct channel channel)
 {
     struct listener *listener = arg;
+    if (channel.tls && channel_is_http2(&channel)) {
+        listener->serve_http2(channel);
+        return;
+    }
     const struct listener_refusal *why = listener->calls.serve(listener->calls.arg, &channel);
     if (why)
         refuse(listener, &channel, why);
@@ -316,8 +320,8 @@ enum mcomp_status listener_start(struct listener *listener, const struct listene
         return err_sys(err, errno, "cannot open /dev/null");
     ev_timer_init(&listener->calm, calm_cb, 1., 1.);
     listener->calm.data = listener;
-    const struct tls_accept_callbacks tls_accept = {
-        .on_authenticated = serve, .admit = admit, .serve_plaintext = answer_stranger, .refuse = refuse_stranger, .urgent = calls->urgent, .arg = listener};
+    const struct tls_accept_callbacks tls_accept = {.on_authenticated = serve, .admit = admit, .serve_plaintext = answer_stranger, .refuse = refuse_stranger,
+                                                    .http2 = listener->serve_http2 != NULL, .urgent = calls->urgent, .arg = listener};
     enum mcomp_status code = tls_context_get_default() ? tls_accept_open(&listener->tls_accept, tls_context_get_default(), &tls_accept, loop, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = listen_all(listener, err);

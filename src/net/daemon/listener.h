@@ -54,6 +54,8 @@ struct listener {
     char text[sizeof((struct config_endpoint *)0)->text]; /* where, for messages */
     struct listener_socket socket[LISTENER_SOCKETS_MAX + 1];
     unsigned count;
+    /** Takes ownership of a connection that speaks HTTP/2, whose input has not been read. NULL if that is not served. Set it after listener_bind(). */
+    void (*serve_http2)(struct channel channel);
     struct tls_accept *tls_accept; /* owned; NULL: without TLS */
     int spare_fd;      /* owned: given up for a moment when descriptors run out, so that a client can be refused instead of left waiting */
     ev_timer calm;     /* once a second while clients are being refused: allows the next log line */

@@ -254,8 +254,11 @@ static bool detect_tls(struct handshake *handshake)
         close_handshake(handshake);
         return false;
     }
-    if (channel_accept(&handshake->channel, handshake->acceptor->context))
+    if (channel_accept(&handshake->channel, handshake->acceptor->context)) {
+        if (handshake->acceptor->callbacks.http2)
+            channel_offer_http2(&handshake->channel);
         return true;
+    }
     err_set(&reason, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
     log_rejection(handshake->acceptor, handshake, &reason);
     close_handshake(handshake);

@@ -24,6 +24,7 @@ struct tls_accept_callbacks {
     bool (*serve_plaintext)(void *arg, struct channel *channel);
     /** Sends the peer the reason for its rejection, best effort and without blocking. Called on the acceptor thread. */
     void (*refuse)(void *arg, struct channel *channel, enum mcomp_status code, const char *reason);
+    bool http2;  /* clients may choose HTTP/2 by ALPN */
     bool urgent; /* keep the normal priority even during a flood */
     void *arg;
 };

@@ -75,6 +75,13 @@ static bool deliver(struct stream *stream, struct err *err)
     size_t at = 0, header = 0;
     uint64_t body = 0;
     bool whole = true;
+    if (stream->calls->divert && !stream->has_delivered && !stream->finishing && stream_is_open(stream)) {
+        stream->calls->divert(stream);
+        if (!stream_is_open(stream)) {
+            err_set(err, MCOMP_UNAVAILABLE, "the connection speaks another protocol");
+            return false;
+        }
+    }
     while (stream_is_open(stream) && !stream->paused && !stream->finishing && at < stream->in_used) {
         enum wire_frame kind = wire_frame_peek(stream->in + at, stream->in_used - at, stream->frame_limit, &header, &body);
         if (kind == WIRE_FRAME_BAD && !refuse_frame(stream, body, err))
@@ -82,6 +89,7 @@ static bool deliver(struct stream *stream, struct err *err)
         whole = kind != WIRE_FRAME_PART;
         if (kind != WIRE_FRAME_WHOLE)
             break;
+        stream->has_delivered = true;
         stream->calls->frame(stream->arg, stream->in + at + header, body);
         at += header + body;
     }

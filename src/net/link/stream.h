@@ -15,6 +15,8 @@
 #include "net/link/outgoing.h"
 #include "net/tls/channel.h"
 
+struct stream;
+
 /** Called on the loop's thread. They may use the stream, close it included; only `ended` may free its memory. */
 struct stream_calls {
     void (*frame)(void *arg, const uint8_t *body, size_t bytes);
@@ -24,6 +26,8 @@ struct stream_calls {
     void (*ended)(void *arg, const struct err *err);
     /** Some output was sent. May be NULL. */
     void (*sent)(void *arg);
+    /** Inspects the input until its first frame has been delivered, and may take the connection with stream_release(). `ended` is then called. May be NULL. */
+    void (*divert)(struct stream *stream);
 };
 
 /** Owner: the struct that it is part of. The loop's thread only. Zeroed with channel.fd -1: closed. */
@@ -34,6 +38,7 @@ struct stream {
     struct channel channel;           /* owned */
     size_t frame_limit;               /* bytes of a message that comes in, at most */
     bool paused;                      /* no frames are delivered, and none received */
+    bool has_delivered;               /* a frame */
     bool finishing;                   /* input is thrown away */
     ev_io reader, writer;
     uint8_t *in; /* owned; of in_room bytes, in_used are there */
@@ -57,7 +62,7 @@ static inline bool stream_is_open(const struct stream *stream)
 /** Deliver this first: somebody else received it, before the stream had the connection. false: out of memory. */
 MUST_CHECK bool stream_put_back(struct stream *stream, const uint8_t *bytes, size_t count);
 
-/** Give the connection away, from `frame` only: the stream is closed, but what it has received stays where it is until stream_close(). */
+/** Give the connection away, from `frame` or `divert` only: the stream is closed, but what it has received stays where it is until stream_close(). */
 void stream_release(struct stream *stream, struct channel *channel);
 
 /** Close at once; what was not sent is dropped. `ended` is not called. Safe on a closed one. */

@@ -32,6 +32,7 @@ struct channel_tls {
     struct traffic_secrets secrets; /* traffic secrets, collected during the handshake */
     int fd;                       /* borrowed from the channel */
     bool accepting;
+    bool offers_http2, is_http2;  /* whether the client may choose HTTP/2 by ALPN, and whether it has */
     bool read_any, not_tls;       /* whether the first byte has arrived, and whether it showed that the peer does not speak TLS */
     bool would_block;             /* the last socket read found no data, or was skipped because `reads` ran out */
     uint8_t reads;                /* socket reads that OpenSSL may still make before it must yield */
@@ -221,6 +222,20 @@ void channel_keylog_cb(const SSL *session, const char *line)
     keys_parse_keylog_line(&tls->secrets, line);
 }
 
+int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list, unsigned bytes, void *arg UNUSED)
+{
+    struct channel_tls *tls = SSL_get_app_data(session);
+    for (unsigned at = 0; tls->offers_http2 && at + 3 <= bytes; at += 1u + list[at]) {
+        if (memcmp(list + at, "\2h2", 3) == 0) {
+            *chosen = list + at + 1;
+            *chosen_bytes = 2;
+            tls->is_http2 = true;
+            return SSL_TLSEXT_ERR_OK;
+        }
+    }
+    return SSL_TLSEXT_ERR_NOACK;
+}
+
 /** Switches to our record layer after the handshake, provided that OpenSSL has buffered no further input. */
 static void switch_record_layer(struct channel_tls *tls)
 {
@@ -270,6 +285,19 @@ static bool start_tls(struct channel *channel, struct tls_context *context, bool
 bool channel_accept(struct channel *channel, struct tls_context *context)
 {
     return start_tls(channel, context, true, CERTIFICATE_ANY_PEER);
+}
+
+void channel_offer_http2(struct channel *channel)
+{
+    channel->tls->offers_http2 = true;
+}
+
+bool channel_is_http2(const struct channel *channel)
+{
+    uint8_t input[HTTP2_PREFACE_BYTES];
+    if (channel->tls)
+        return channel->tls->is_http2;
+    return recv(channel->fd, input, sizeof input, MSG_PEEK | MSG_DONTWAIT) == (ssize_t)sizeof input && is_http2_preface(input, sizeof input);
 }
 
 bool channel_connect(struct channel *channel, struct tls_context *context, uint32_t node)

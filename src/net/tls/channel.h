@@ -16,6 +16,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -49,6 +50,15 @@ static inline bool is_tls_client_hello(const uint8_t *message, size_t bytes)
     return bytes == CHANNEL_TLS_BYTE && message[0] == 3 && message[1] <= 4 && message[4] == 1;
 }
 
+#define HTTP2_PREFACE "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+#define HTTP2_PREFACE_BYTES (sizeof HTTP2_PREFACE - 1)
+
+/** Returns true if a connection's first bytes are those of HTTP/2. As a native frame they would announce 80 bytes, so a reader still has them all. */
+static inline bool is_http2_preface(const uint8_t *input, size_t bytes)
+{
+    return bytes >= HTTP2_PREFACE_BYTES && memcmp(input, HTTP2_PREFACE, HTTP2_PREFACE_BYTES) == 0;
+}
+
 static inline struct channel channel_plain(int fd)
 {
     return (struct channel){.fd = fd};
@@ -56,6 +66,12 @@ static inline struct channel channel_plain(int fd)
 
 /** Starts TLS as the server on a connected socket. Returns false, leaving the channel unchanged, if out of memory. */
 MUST_CHECK bool channel_accept(struct channel *channel, struct tls_context *context);
+
+/** Lets the client choose HTTP/2 by ALPN. Call it between channel_accept() and the handshake. */
+void channel_offer_http2(struct channel *channel);
+
+/** Returns true if the client has chosen HTTP/2 by ALPN. Without TLS, returns true if the unread input begins with the preface, which costs a system call. */
+bool channel_is_http2(const struct channel *channel);
 
 #define CHANNEL_ANY_NODE (UINT32_MAX - 1) /* accept any node of the grid as the peer */
 

@@ -128,6 +128,7 @@ static void set_options(SSL_CTX *tls, enum config_records records)
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     if (records == CONFIG_RECORDS_MCOMP) /* without the keys, OpenSSL handles the records itself */
         SSL_CTX_set_keylog_callback(tls, channel_keylog_cb);
+    SSL_CTX_set_alpn_select_cb(tls, channel_alpn_cb, NULL);
     SSL_CTX_set_default_read_buffer_len(tls, SESSION_READ_BYTES);
     SSL_CTX_set_max_cert_list(tls, CHAIN_BYTES_MAX);
     SSL_CTX_set_verify_depth(tls, CHAIN_DEPTH_MAX);

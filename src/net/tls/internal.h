@@ -23,6 +23,9 @@ MUST_CHECK enum mcomp_status tls_context_check_revoked(const SSL *session, const
 /** Callback for SSL_CTX_set_keylog_callback(): stores the traffic secrets in the session's channel. */
 void channel_keylog_cb(const SSL *session, const char *line);
 
+/** Callback for SSL_CTX_set_alpn_select_cb(): chooses h2 if the session's channel offers it, and otherwise no protocol. */
+int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list, unsigned bytes, void *arg);
+
 /* ---- certificate.c ---- */
 
 #define CERTIFICATE_ANY_PEER UINT32_MAX /* the peer need not be a node */

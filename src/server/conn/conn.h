@@ -31,7 +31,7 @@ enum conn_state {
     CONN_CLOSING, /* no further requests; replies are still sent */
     CONN_LINGER,  /* the server sends nothing more, and discards input until the client closes, too, so that it can read the last replies */
     CONN_DEAD,    /* socket closed; freed when the last request is back */
-    CONN_LEAVING  /* another server, which wants to talk to the council (council/member.h). What it has sent is pending */
+    CONN_LEAVING  /* another server, which wants to talk to the council (council/member.h), or a gRPC client. What it has sent is pending */
 };
 
 /** Why the input of a connection waits. */
@@ -70,6 +70,7 @@ struct conn {
     bool large;      /* pending holds the beginning of a large frame; linked in io->large */
     bool excess;     /* above max_connections: only another server that wants to talk to the council may stay */
     bool unproven;   /* on a Unix socket: the client has not sent the key yet */
+    bool is_fresh;   /* it may be for the gateway: it is TCP, and its input so far is the start of the HTTP/2 preface */
     bool has_sessions; /* it has named sessions as their client */
     bool takes_farewell; /* the client supports farewells: it knows that unanswered requests were not started */
     bool has_parted;   /* the client was told why the connection ends */

@@ -405,6 +405,17 @@ static size_t receive_remainder(struct conn *conn, uint8_t *part, size_t count, 
     return n;
 }
 
+/** Inspects a connection's first input. Returns true if it is the HTTP/2 preface, so that the connection leaves for the gateway. */
+static bool detect_http2(struct conn *conn, const uint8_t *bytes, size_t count)
+{
+    conn->is_fresh = memcmp(bytes, HTTP2_PREFACE, count < HTTP2_PREFACE_BYTES ? count : HTTP2_PREFACE_BYTES) == 0;
+    if (!is_http2_preface(bytes, count))
+        return false;
+    conn->state = CONN_LEAVING;
+    save_pending(conn, bytes, count);
+    return true;
+}
+
 void conn_receive(struct conn *conn)
 {
     struct io_thread *io = conn->io;
@@ -423,6 +434,8 @@ void conn_receive(struct conn *conn)
         return;
     conn_drop_pending(conn);
     n += used;
+    if (__builtin_expect(conn->is_fresh, 0) && detect_http2(conn, io->in, n))
+        return;
     size_t done = consume_batch(conn, io->in, n);
     size_t more = done > 0 && done < n ? receive_remainder(conn, io->in + done, n - done, IO_IN_BYTES - n) : 0;
     n += more;

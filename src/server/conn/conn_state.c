@@ -19,6 +19,7 @@
 #include "server/conn/throttle.h"
 #include "server/conn/time_slices.h"
 #include "server/council/member.h"
+#include "server/gateway/gateway.h"
 #include "server/join/responder.h"
 #include "server/journal/writer.h"
 #include "server/request/lock_service.h"
@@ -147,6 +148,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->caller.claim = &conn->claim;
     oplog_client_set(&conn->caller.client, fd);
     conn->unproven = conn->caller.client.family == AF_UNIX;
+    conn->is_fresh = !conn->unproven && gateway_is_enabled();
     if (conn->unproven)
         unix_enlarge_send_buffer(fd);
     conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
@@ -265,7 +267,7 @@ static void close_socket(struct conn *conn)
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
-/** Hands the connection over to the council, or to the threads that add nodes. Its first frame must be complete. */
+/** Hands the connection over to the gateway, the council, or the threads that add nodes. For the last two, its first frame must be complete. */
 static void hand_over(struct conn *conn)
 {
     struct channel channel = conn->channel;
@@ -274,7 +276,9 @@ static void hand_over(struct conn *conn)
     size_t header = 0;
     uint64_t body = 0;
     (void)wire_frame_peek(conn->pending, conn->pending_used, conn->pending_used, &header, &body);
-    if (!conn->io->server->council || join_is_request(conn->pending + header, body))
+    if (conn->is_fresh)
+        gateway_adopt(channel, conn->pending, conn->pending_used);
+    else if (!conn->io->server->council || join_is_request(conn->pending + header, body))
         join_responder_accept(&channel, conn->pending + header, body);
     else
         council_member_accept(conn->io->server->council, &channel, conn->pending, conn->pending_used);

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/unix_socket.h"
 #include "net/tls/context.h"
+#include "server/gateway/gateway.h"
 
 static void bind_unix_socket(struct listeners *listeners)
 {
@@ -27,12 +28,18 @@ static void bind_unix_socket(struct listeners *listeners)
     listeners_release(listeners);
 }
 
+static void serve_http2(struct channel channel)
+{
+    gateway_adopt(channel, NULL, 0);
+}
+
 enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err)
 {
     *listeners = (struct listeners){.unix_fd = -1};
     enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
     if (code != MCOMP_OK)
         return code;
+    listeners->listener.serve_http2 = gateway_is_enabled() ? serve_http2 : NULL;
     code = metrics_bind(&listeners->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
         listener_close(&listeners->listener);

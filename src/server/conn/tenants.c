@@ -56,14 +56,19 @@ static struct tenant *find_or_create(struct tenants *tenants, const char *text)
     return tenant;
 }
 
+void tenant_format_name(const struct channel *channel, char text[TENANT_TEXT_BYTES])
+{
+    if (channel_peer(channel))
+        identity_text(channel_peer(channel), text);
+    else
+        address_text(channel->fd, text);
+}
+
 struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel)
 {
     const struct identity *identity = channel_peer(channel);
     char text[TENANT_TEXT_BYTES];
-    if (identity)
-        identity_text(identity, text);
-    else
-        address_text(channel->fd, text);
+    tenant_format_name(channel, text);
     LOCK_GUARD(&tenants->lock);
     struct tenant *tenant = find_or_create(tenants, text);
     if (tenant && tenant->refs++ == 0) /* initialize only on first use, since the field is read without the lock */

@@ -61,6 +61,9 @@ struct tenants {
 /** Asserts that no tenant is left. */
 void tenants_close(struct tenants *tenants);
 
+/** Formats the name of the tenant to which a channel's peer belongs. */
+void tenant_format_name(const struct channel *channel, char text[TENANT_TEXT_BYTES]);
+
 /** Finds or creates the tenant of a channel's peer, and takes a reference. Returns NULL if out of memory. */
 struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel);
 /** Drops the reference of a connection that is being freed. */

@@ -12,6 +12,7 @@
 #include "net/daemon/rights.h"
 #include "net/link/stream.h"
 #include "net/wire/check.h"
+#include "server/gateway/gateway.h"
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
@@ -168,7 +169,7 @@ static void ended_cb(void *arg, const struct err *err UNUSED)
 
 static const struct listener_refusal *serve_cb(void *arg, struct channel *channel)
 {
-    static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_frame_cb, .ended = ended_cb};
+    static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
     static const struct listener_refusal full = {SERVER_FULL_TEXT, "max_connections is reached: connections are being refused"};
     struct lobby *lobby = arg;
     if (lobby->count >= lobby->self->config->server.max_connections)

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
+#include "server/gateway/gateway.h"
 
 #define CLIENTS_PER_REPLY 256u
 #define CLIENT_REPLY_BYTES 640u /* Maximum encoded size of one client. */
@@ -140,6 +141,7 @@ enum execute_result run_end_clients(const struct executor *executor UNUSED, cons
     atomic_fetch_add(&connected_users_close_requests, 1);
     for (uint32_t i = 0; filter.ended > 0 && i < server->config.server.io_threads; i++)
         io_thread_wake(server->io[i]);
+    gateway_wake();
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], user[TEXT_QUOTE_BYTES], address[TEXT_QUOTE_BYTES];
     snprintf(keys, sizeof keys, "client=%s", oplog_client_text(&reply->caller->client, client));
     log_line(LOG_INFO, "conn", "end-clients", keys, "%u connections of user %s at address %s were closed", filter.ended, text_quote(filter.user, user),

@@ -14,6 +14,7 @@
 #include "mcomp.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/member.h"
+#include "server/gateway/gateway.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
 #include "server/journal/follower.h"
@@ -480,7 +481,7 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
 
 const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel)
 {
-    static const struct stream_calls calls = {.frame = frame_cb, .bad = oversized_frame_cb, .ended = ended_cb};
+    static const struct stream_calls calls = {.frame = frame_cb, .bad = oversized_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
     static const struct listener_refusal full = {"the process has reached max_connections; try again later",
                                                  "max_connections is reached: connections are being refused"};
     uint32_t limit = backup->config->server.max_connections;

@@ -433,6 +433,14 @@ static void stop_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int ev
     }
 }
 
+/** Tells the partner of a shutdown without waiting for the gateway, so that two processes that get the signal together both learn of it in time. */
+static void announce_stop_cb(void *arg)
+{
+    struct failover *failover = arg;
+    if (failover->options.config->journal.mode != CONFIG_JOURNAL_OFF && failover->row.has_backup)
+        council_member_announce_stop(failover->council);
+}
+
 /** Handles a termination signal. A second one stops the process immediately. */
 static void stop_cb(void *arg)
 {
@@ -603,7 +611,8 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         return code;
     }
     failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
-    failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .arg = &failover};
+    failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .announce_stop = announce_stop_cb,
+                                        .arg = &failover};
     failover.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = failover.loop,
                                       .started_ns = clock_mono_ns(), .lost = &failover.lost, .ring = &failover.ring,
                                       .metrics = failover.listeners.metrics};

@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <arpa/inet.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "server/gateway/http2/internal.h"
+
+/* nghttp2's defaults, 1000 and 33, would disconnect clients and proxies that cancel many calls. */
+#define RESETS_BURST 10000u
+#define RESETS_PER_S 10000u
+
+#define STOPPING_TEXT "the node is shutting down: connect to another node"
+#define FULL_TEXT "the gateway has reached server.max_connections: try again later, or use fewer channels"
+#define EVICTED_TEXT "the gateway has reached server.max_connections, and this user has the most: another user needs this connection"
+
+/* ---- the loop ---- */
+
+/** Flushes the connections that are dirty now. Those that become dirty meanwhile wait for the next iteration. */
+static void flush_dirty(struct http2_server *server)
+{
+    const struct http2_connection *last = TAILQ_LAST(&server->dirty, connection_list);
+    for (bool is_done = !last; !is_done;) {
+        struct http2_connection *connection = TAILQ_FIRST(&server->dirty);
+        is_done = connection == last;
+        TAILQ_REMOVE(&server->dirty, connection, dirty_link);
+        connection->is_dirty = false;
+        connection_flush(connection);
+    }
+    stat_set(&server->options.stats->connections, server->slots_used);
+    stat_set(&server->options.stats->buffer_bytes, server->buffered);
+}
+
+static void flush_cb(struct ev_loop *loop, ev_prepare *watcher, int events UNUSED)
+{
+    struct http2_server *server = watcher->data;
+    server->must_iterate = false;
+    flush_dirty(server);
+    if (server->must_iterate || !TAILQ_EMPTY(&server->dirty)) /* the service's own ev_prepare watchers have already run */
+        ev_idle_start(loop, &server->stay_awake);
+    else
+        ev_idle_stop(loop, &server->stay_awake);
+    if (server->drained && TAILQ_EMPTY(&server->connections)) {
+        void (*drained)(void *arg) = server->drained;
+        server->drained = NULL;
+        drained(server->drained_arg);
+    }
+}
+
+static void stay_awake_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+{
+    ev_idle_stop(loop, watcher);
+}
+
+static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct http2_server *server = watcher->data;
+    struct http2_connection *connection;
+    server->tick++;
+    TAILQ_FOREACH(connection, &server->connections, link)
+        connection_tick(connection);
+    if (log_limit_tick(&server->log_limit, "gateway") || !TAILQ_EMPTY(&server->connections))
+        ev_timer_again(loop, watcher); /* so that missed ticks are not made up for */
+    else
+        ev_timer_stop(loop, watcher);
+}
+
+/* ---- admission ---- */
+
+void http2_send_refusal(struct channel *channel, enum mcomp_status code, const char *reason)
+{
+    size_t bytes = strnlen(reason, ERR_TEXT_BYTES), length = 8 + bytes;
+    uint8_t settings[] = {0, 0, 0, NGHTTP2_SETTINGS, 0, 0, 0, 0, 0};
+    uint8_t header[] = {0, (uint8_t)(length >> 8), (uint8_t)length, NGHTTP2_GOAWAY, 0, 0, 0, 0, 0};
+    uint32_t payload[] = {0, htonl(http2_refusal_code(code))}; /* the last stream and the error */
+    const struct iovec parts[] = {{settings, sizeof settings}, {header, sizeof header}, {payload, sizeof payload}, {(char *)reason, bytes}};
+    (void)channel_send(channel, parts, sizeof parts / sizeof *parts);
+}
+
+/** Returns true if the connection can have a slot, if need be that of a user with more connections. */
+static bool find_slot(struct http2_server *server, const struct http2_connection *connection)
+{
+    bool has_reserve = connection->caller.role == IDENTITY_ADMIN || connection->caller.role == IDENTITY_NODE;
+    if (server->slots_used < server->options.max_connections + (has_reserve ? HTTP2_RESERVED_CONNECTIONS : 0))
+        return true;
+    struct http2_connection *victim = share_find_victim(server, connection->share);
+    if (!victim)
+        return false;
+    connection_release_slot(victim);
+    connection_go_away(victim, EVICTED_TEXT);
+    victim->close_tick = server->tick + CLOSE_TICKS;
+    return true;
+}
+
+static void refuse(struct http2_server *server, struct channel *channel, enum mcomp_status code, const char *reason)
+{
+    http2_send_refusal(channel, code, reason);
+    stat_add(&server->options.stats->refused, 1);
+    if (code == MCOMP_RESOURCE_EXHAUSTED && log_limit_allow(&server->log_limit, "gateway"))
+        log_line(LOG_WARN, "gateway", "accept", "", "a connection was refused: %s", reason);
+}
+
+/** Closes the oldest connection that only waits for its peer to close. Returns false if there is none. */
+static bool close_lingering(struct http2_server *server)
+{
+    struct http2_connection *connection;
+    TAILQ_FOREACH(connection, &server->connections, link) {
+        if (connection->state == CONNECTION_LINGERING) {
+            connection_close(connection);
+            return true;
+        }
+    }
+    return false;
+}
+
+void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes)
+{
+    bool has_descriptor =
+        server->connection_count < server->options.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS || close_lingering(server);
+    struct http2_share *share = has_descriptor ? share_acquire(server, &channel) : NULL;
+    struct http2_connection *connection = share ? connection_create(server, channel, share) : NULL;
+    if (!ev_is_active(&server->timer))
+        ev_timer_again(server->loop, &server->timer);
+    if (!connection) {
+        refuse(server, &channel, MCOMP_RESOURCE_EXHAUSTED, has_descriptor ? "the gateway is out of memory: try again later" : FULL_TEXT);
+        channel_close(&channel);
+        if (share)
+            share_release(share);
+    } else if (!server->is_draining && find_slot(server, connection)) {
+        connection_serve(connection, input, bytes);
+    } else {
+        refuse(server, &connection->channel, server->is_draining ? MCOMP_UNAVAILABLE : MCOMP_RESOURCE_EXHAUSTED, server->is_draining ? STOPPING_TEXT : FULL_TEXT);
+        connection_linger(connection);
+    }
+}
+
+void http2_server_check_access(struct http2_server *server)
+{
+    struct http2_connection *connection;
+    TAILQ_FOREACH(connection, &server->connections, link)
+        connection_check_access(connection);
+}
+
+/* ---- startup and shutdown ---- */
+
+struct http2_server *http2_server_create(struct ev_loop *loop, const struct http2_options *options)
+{
+    struct http2_server *server = calloc(1, sizeof *server);
+    if (!server)
+        return NULL;
+    if (nghttp2_session_callbacks_new(&server->callbacks) != 0 || nghttp2_option_new(&server->session_options) != 0) {
+        nghttp2_session_callbacks_del(server->callbacks);
+        free(server);
+        return NULL;
+    }
+    request_set_callbacks(server->callbacks);
+    connection_set_callbacks(server->callbacks);
+    nghttp2_option_set_no_closed_streams(server->session_options, 1);
+    nghttp2_option_set_stream_reset_rate_limit(server->session_options, RESETS_BURST, RESETS_PER_S);
+    nghttp2_option_set_max_continuations(server->session_options, 8);
+    server->options = *options;
+    server->loop = loop;
+    TAILQ_INIT(&server->connections);
+    TAILQ_INIT(&server->dirty);
+    TAILQ_INIT(&server->receiving);
+    ev_timer_init(&server->timer, tick_cb, 0., TICK_MS / 1000.);
+    ev_idle_init(&server->stay_awake, stay_awake_cb);
+    ev_prepare_init(&server->flusher, flush_cb);
+    ev_set_priority(&server->flusher, EV_MINPRI);
+    server->timer.data = server->flusher.data = server;
+    ev_prepare_start(loop, &server->flusher);
+    return server;
+}
+
+void http2_server_drain(struct http2_server *server, void (*done)(void *arg), void *arg)
+{
+    struct http2_connection *connection;
+    server->is_draining = true;
+    server->drained = done;
+    server->drained_arg = arg;
+    TAILQ_FOREACH(connection, &server->connections, link)
+        connection_go_away(connection, STOPPING_TEXT);
+}
+
+void http2_server_close_all(struct http2_server *server)
+{
+    struct http2_connection *connection;
+    TAILQ_FOREACH(connection, &server->connections, link)
+        connection_close_after_output(connection, STOPPING_TEXT);
+}
+
+void http2_server_free(struct http2_server *server)
+{
+    flush_dirty(server);
+    MC_ASSERT(TAILQ_EMPTY(&server->connections) && server->buffered == 0);
+    ev_timer_stop(server->loop, &server->timer);
+    ev_idle_stop(server->loop, &server->stay_awake);
+    ev_prepare_stop(server->loop, &server->flusher);
+    nghttp2_session_callbacks_del(server->callbacks);
+    nghttp2_option_del(server->session_options);
+    free(server);
+}
