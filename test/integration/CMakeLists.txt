@@ -174,7 +174,8 @@ mcomp_integration_test(names 1800 address)
 
 # mcomp_integration_test(grpc_snapshots 1800)
 
-# mcomp_integration_test(grpc_dictionaries 1800)
+mcomp_integration_test(grpc_dictionaries 1800 address)
+mcomp_integration_test(grpc_logs 1800)
 
 # mcomp_integration_test(grpc_jobs 1800)
 

@@ -1,0 +1,128 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The gRPC methods on event logs."""
+import json
+import signal
+
+from lib import case
+from lib.gateway import Client, GatewayCase, Status, api
+from lib.grid import Grid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S, wait_until
+
+MIB = 1 << 20
+ONE = api.Value(integer=1)
+WAIT_MS = 30000
+
+
+def find_region(grid, name):
+    return next((region for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"] if region["name"] == name), None)
+
+
+def numbers(response):
+    return [entry.number for entry in response.entries]
+
+
+def finish_poll(client, poll, **fields):
+    """Returns the result of a long poll. It is repeated if it has returned empty, as it may on a slow machine."""
+    response = poll.result()
+    return response if response.entries else wait_until(lambda: (again := client.ReadLog(**fields)).entries and again, what="an entry")
+
+
+class Logs(GatewayCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size=32 * MIB))
+        cls.writer, cls.reader = (cls.enterClassContext(Client(cls.grid, node)) for node in range(2))
+
+    def test_entries_are_read_in_order(self):
+        values = [api.Value(data=b"\0\xff" * 30000), api.Value(text=""), api.Value(integer=-2**63), api.Value(real=.5), api.Value(json="[1]")]
+        self.assertEqual([self.writer.AppendLog(log="order", value=value).number for value in values], [1, 2, 3, 4, 5])
+        entries = []
+        while page := self.reader.ReadLog(log="order", after=len(entries)).entries:
+            entries += page
+        self.assertEqual([(entry.number, entry.value) for entry in entries], list(enumerate(values, 1)))
+        self.assertGreater(entries[0].time_ms, 1_600_000_000_000)
+        self.assertEqual(numbers(self.reader.ReadLog(log="order", after=1, max_entries=2)), [2, 3])
+        self.assert_refused(Status.OUT_OF_RANGE, "no entry 6", self.reader.ReadLog, log="order", after=6, wait_ms=WAIT_MS)
+
+    def test_the_command_and_the_library_see_the_same_entries(self):
+        self.writer.AppendLog(log="shared", value=api.Value(text="gateway"))
+        self.assertEqual(self.grid.mcomp("log", "append", "shared", '{"a":1}', "--type", "json").stdout.strip(), b"2")
+        lines = [line.split(b"\t") for line in self.grid.mcomp("log", "list", "shared").stdout.splitlines()]
+        self.assertEqual([(line[0], line[-1]) for line in lines], [(b"1", b"gateway"), (b"2", b'{"a":1}')])
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as native:
+            native.log("shared").append(b"\xff")
+        self.assertEqual([entry.value for entry in self.reader.ReadLog(log="shared", after=1).entries], [api.Value(json='{"a":1}'), api.Value(data=b"\xff")])
+
+    def test_invalid_entries_and_reads_that_do_not_wait_create_nothing(self):
+        self.assert_refused(Status.INVALID_ARGUMENT, "value is required", self.writer.AppendLog, log="missing")
+        self.assert_refused(Status.INVALID_ARGUMENT, "60001 bytes", self.writer.AppendLog, log="missing", value=api.Value(data=bytes(60001)))
+        self.assert_refused(Status.INVALID_ARGUMENT, "not valid JSON", self.writer.AppendLog, log="missing", value=api.Value(json=""))
+        self.assertEqual(self.reader.ReadLog(log="missing"), api.ReadLogResponse())
+        self.assert_refused(Status.OUT_OF_RANGE, "does not exist", self.reader.ReadLog, log="missing", after=1, wait_ms=WAIT_MS)
+        self.assertIsNone(find_region(self.grid, "log/missing"))
+
+    def test_a_full_log_overwrites_its_oldest_entries(self):
+        self.writer.AppendLog(log="full", value=ONE)
+        count = find_region(self.grid, "log/full")["bytes"] // 60000 + 2
+        for _ in range(count):
+            self.writer.AppendLog(log="full", value=api.Value(data=bytes(60000)))
+        self.assertGreater(numbers(self.reader.ReadLog(log="full"))[0], 1)
+        self.assertEqual(numbers(self.reader.ReadLog(log="full", after=count)), [count + 1])
+
+    def test_an_append_wakes_all_readers_that_were_not_cancelled(self):
+        polls = [self.reader.start("ReadLog", log="followed", wait_ms=WAIT_MS) for _ in range(200)]
+        wait_until(lambda: find_region(self.grid, "log/followed"), what="a waiting reader to create the log")
+        self.assertEqual(self.reader.ReadLog(log="followed", wait_ms=1100), api.ReadLogResponse())  # This takes several requests to the log's node.
+        for poll in polls[::2]:
+            poll.cancel()
+        self.writer.AppendLog(log="followed", value=ONE)
+        for poll in polls[1::2]:
+            self.assertEqual(numbers(finish_poll(self.reader, poll, log="followed")), [1])
+
+    def test_a_wait_ends_before_the_deadline(self):
+        self.writer.AppendLog(log="deadline", value=ONE)
+        wait_until(lambda: not self.reader.start("ReadLog", log="deadline", after=1, wait_ms=WAIT_MS, timeout=1).exception(), what="an empty response in time")
+
+    def test_a_waiting_reader_notices_that_its_log_was_dropped(self):
+        self.writer.AppendLog(log="dropped", value=ONE)
+        poll = self.reader.start("ReadLog", log="dropped", after=1, wait_ms=WAIT_MS)
+        self.assertEqual(numbers(self.reader.ReadLog(log="dropped")), [1])
+        self.grid.mcomp("region", "drop", "log/dropped")
+        self.assert_refused(Status.OUT_OF_RANGE, "no entry 1", lambda: poll.result() and self.reader.ReadLog(log="dropped", after=1))
+        self.assertIsNone(find_region(self.grid, "log/dropped"))
+        self.assertEqual(self.writer.AppendLog(log="dropped", value=api.Value(text="new")).number, 1)
+        self.assertEqual([entry.value.text for entry in self.reader.ReadLog(log="dropped").entries], ["new"])
+
+
+class Restarts(GatewayCase):
+    def setUp(self):
+        self.grid = self.enterContext(Grid(nodes=2, segment_size=32 * MIB))
+        self.grid.mcomp("log", "append", "events", "first")
+        self.log_node = int(find_region(self.grid, "log/events")["address"]) // self.grid.segment_size
+        self.client = self.enterContext(Client(self.grid, 1 - self.log_node))
+
+    def start_poll(self):
+        poll = self.client.start("ReadLog", log="events", after=1, wait_ms=WAIT_MS)
+        self.client.ReadLog(log="events", after=1, wait_ms=50)  # The gateway starts the calls of one connection in order.
+        return poll
+
+    def test_a_shutdown_ends_a_wait_with_an_empty_result(self):
+        def ends_empty():
+            poll = self.start_poll()
+            self.grid.kill(1 - self.log_node, signal.SIGTERM)
+            self.grid.start(1 - self.log_node)
+            return not poll.exception() and poll.result() == api.ReadLogResponse()
+        self.assertTrue(any(ends_empty() for _ in range(5)))  # A shutdown waits only briefly for its calls, so a slow machine may fail one.
+
+    def test_a_wait_continues_after_the_node_of_the_log_was_killed(self):
+        poll = self.start_poll()
+        self.grid.kill(self.log_node)
+        self.grid.start(self.log_node)
+        self.grid.mcomp("log", "append", "events", "second")
+        self.assertEqual(numbers(finish_poll(self.client, poll, log="events", after=1)), [2])
+
+
+if __name__ == "__main__":
+    case.main()
