@@ -16,14 +16,14 @@ static const struct method methods[] = {
     // GRID(ListSnapshots, list_snapshots, 0),
     // GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE),
 
-    // GRID(Get, get, 0),
-    // GRID(Put, put, 0),
-    // GRID(Delete, delete, 0),
-    // GRID(Increment, increment, 0),
-    // GRID(SetTtl, set_ttl, 0),
-    // GRID(Scan, scan, 0),
-    // GRID(Clear, clear, 0),
-    // GRID(RateLimit, rate_limit, 0),
+    GRID(Get, get, METHOD_READ_ONLY),
+    GRID(Put, put, 0),
+    GRID(Delete, delete, 0),
+    GRID(Increment, increment, 0),
+    GRID(SetTtl, set_ttl, 0),
+    GRID(Scan, scan, METHOD_READ_ONLY),
+    GRID(Clear, clear, 0),
+    GRID(RateLimit, rate_limit, 0),
 
     // GRID(PutJob, put_job, 0),
     // GRID(TakeJob, take_job, 0),
@@ -36,8 +36,8 @@ static const struct method methods[] = {
     // GRID(RetryFailedJobs, retry_failed_jobs, METHOD_NO_DEFAULT_DEADLINE),
     // GRID(DeleteFailedJobs, delete_failed_jobs, METHOD_NO_DEFAULT_DEADLINE),
 
-    // GRID(AppendLog, append_log, 0),
-    // GRID(ReadLog, read_log, 0),
+    GRID(AppendLog, append_log, 0),
+    GRID(ReadLog, read_log, METHOD_READ_ONLY),
 
     // GRID(Transact, transact, 0),
 
