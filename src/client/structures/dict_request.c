@@ -196,6 +196,8 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_VERSION:
         return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the key has another version; nothing was changed");
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_TAKEN:
+        if (request->is_job && request->jobs.is_taken)
+            *request->jobs.is_taken = true;
         return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "a worker has the job, so it cannot be cancelled now");
     case MCOMP__V1__REFUSAL__REFUSAL_FULL:
         return report_stale(request, true, error);

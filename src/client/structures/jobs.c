@@ -114,7 +114,7 @@ static struct jobs_step build_retry_step(const struct mcomp_job *job, uint64_t d
 static struct jobs_step build_failure_step(const struct mcomp_job *job, uint64_t delay_ms, const char *reason)
 {
     struct jobs_step step = build_retry_step(job, delay_ms, 0);
-    step.reason = reason;
+    step.reason = (struct mcomp_key){reason, reason ? strnlen(reason, MCOMP_JOB_ERROR_MAX + 1) : 0};
     return step;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/text.h"
 #include "client/call.h"
+#include "client/conn/connect.h"
 #include "client/queue.h"
 #include "client/regions/region_io.h"
 #include "client/structures/dict_operation.h"
@@ -78,12 +79,10 @@ struct step_message {
 };
 
 /** Copies an error text into `buffer`, as valid UTF-8 that is cut between characters. */
-static ProtobufCBinaryData build_reason(char buffer[MCOMP_JOB_ERROR_MAX], const char *reason)
+static ProtobufCBinaryData build_reason(char buffer[MCOMP_JOB_ERROR_MAX], struct mcomp_key reason)
 {
-    size_t bytes = strnlen(reason, MCOMP_JOB_ERROR_MAX + 1);
-    if (bytes > MCOMP_JOB_ERROR_MAX)
-        bytes = text_whole(reason, MCOMP_JOB_ERROR_MAX);
-    memcpy(buffer, reason, bytes);
+    size_t bytes = reason.bytes > MCOMP_JOB_ERROR_MAX ? text_whole(reason.data, MCOMP_JOB_ERROR_MAX) : reason.bytes;
+    memcpy(buffer, reason.data, bytes);
     text_make_utf8(buffer, bytes);
     return (ProtobufCBinaryData){bytes, (uint8_t *)buffer};
 }
@@ -136,7 +135,7 @@ static void build_step_message(struct step_message *message, const struct jobs_s
         message->retry.token = step->token;
         message->retry.delay_ms = step->delay_ms;
         message->retry.unused = step->refund_attempt;
-        if (step->reason)
+        if (step->reason.bytes > 0)
             message->retry.error = build_reason(message->reason, step->reason);
         break;
     case JOBS_PUT_UNIQUE:
@@ -176,6 +175,8 @@ static struct dict_request *build_request(struct mcomp *grid, struct structure_l
 {
     struct step_message message;
     step->part = location_part_for_hash(location, 0);
+    if (step->queue_id)
+        step->part.id = step->queue_id;
     build_step_message(&message, step);
     size_t bytes = mcomp__v1__step__get_packed_size(&message.step);
     struct dict_request *request = calloc(1, sizeof *request + bytes);
@@ -209,6 +210,12 @@ enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure
         return error_memory(error);
     struct submission submission = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
     return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
+}
+
+bool jobs_node_is_unreachable(const struct mcomp_queue *queue, const struct wire_part *part)
+{
+    const struct conn *conn = queue->conns[split_node(&queue->grid->segment, part->address)];
+    return conn && conn_is_unreachable(conn);
 }
 
 static void on_step_done(void *arg, const struct mcomp_completion *completion)

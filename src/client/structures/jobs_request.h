@@ -24,18 +24,20 @@ struct jobs_results {
     int *added;            /* PUT_UNIQUE: receives whether the key was free */
     uint64_t *next_ms;     /* PUT_UNIQUE: receives the time until the next period */
     bool *none;            /* TAKE: set if no job was available */
+    bool *is_taken;        /* CANCEL: set if a worker has the job */
 };
 
 /** An operation on a job queue. Fields that do not apply to its kind are 0. */
 struct jobs_step {
     enum jobs_step_kind kind;
     struct wire_part part;   /* set when the step is sent */
+    uint64_t queue_id;       /* if not 0, the step is refused as stale unless the queue has this part id */
     struct wire_value value; /* PUT, PUT_UNIQUE */
     uint64_t number, token;  /* KEEP, DONE, RETRY: identify the job. CANCEL uses the number, unless it has a key */
     struct mcomp_key key;    /* PUT_UNIQUE, CANCEL */
     uint64_t delay_ms;       /* PUT, PUT_UNIQUE, RETRY */
     uint64_t period_ms;      /* PUT_UNIQUE */
-    const char *reason;      /* RETRY: error text of any length and encoding, or NULL */
+    struct mcomp_key reason; /* RETRY: error text of any length and encoding */
     uint32_t lease_ms;       /* TAKE, KEEP */
     bool refund_attempt;     /* RETRY: do not count this attempt */
     uint32_t wait_ms;        /* TAKE: how long the node waits for a job */
@@ -67,6 +69,9 @@ uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes);
 /** Adds a job queue step to a transaction, like dict_add_to_txn(). */
 MUST_CHECK enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step,
                                              struct mcomp_error *error);
+
+/** Returns true if the call queue has repeatedly failed to connect to the node of this job queue. */
+bool jobs_node_is_unreachable(const struct mcomp_queue *queue, const struct wire_part *part);
 
 /** Copies all fields of a job except its value. */
 void jobs_copy_fields(struct mcomp_job *to, const Mcomp__V1__Job *job);

@@ -1,28 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Inspects a job queue: lookups, scans, and retrying or removing all failed jobs. */
+#include "client/structures/jobs_scan.h"
+
 #include <stdlib.h>
 
 #include "client/structures/dict_operation.h"
 #include "client/structures/jobs.h"
-#include "client/structures/structure_query.h"
 
 #define STEPS_IN_FLIGHT 32u
 
 /* ---- pages ---- */
-
-/** A compact form of struct mcomp_job_info, whose bytes are in the page. */
-struct listed_job {
-    struct mcomp_job job;
-    uint64_t failed_at_ms;
-    struct mcomp_key key;
-    const char *error;
-};
-
-struct jobs_page {
-    uint64_t next;            /* cursor for the next page, or 0 if this is the last */
-    size_t count;
-    struct listed_job jobs[]; /* their values, keys and errors follow the array, in the same allocation */
-};
 
 /** Copies jobs into one allocation. Leaves *page NULL if out of memory. Returns false if a job exceeds the protocol's limits. */
 static bool build_page(struct jobs_page **page, Mcomp__V1__Job *const *jobs, size_t count, uint64_t next)
@@ -46,7 +33,7 @@ static bool build_page(struct jobs_page **page, Mcomp__V1__Job *const *jobs, siz
         dict_copy_value_to_buffer(&to->job.value, &value, &at);
         to->failed_at_ms = jobs[i]->failed_at_ms;
         to->key = (struct mcomp_key){dict_append_bytes(&at, jobs[i]->key.data, jobs[i]->key.len), jobs[i]->key.len};
-        to->error = dict_append_bytes(&at, jobs[i]->error.data, jobs[i]->error.len);
+        to->error = (struct mcomp_key){dict_append_bytes(&at, jobs[i]->error.data, jobs[i]->error.len), jobs[i]->error.len};
     }
     return true;
 }
@@ -58,43 +45,80 @@ static void fill_info(struct mcomp_job_info *info, const struct listed_job *list
     info->failed_at_ms = listed->failed_at_ms;
     info->key_bytes = listed->key.bytes;
     memcpy(info->key, listed->key.data, listed->key.bytes + 1);
-    memcpy(info->error, listed->error, strlen(listed->error) + 1);
+    memcpy(info->error, listed->error.data, listed->error.bytes + 1);
 }
+
+/* ---- queries ---- */
 
 static bool handle_scan_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    return build_page(query->arg, response->job_scan->jobs, response->job_scan->n_jobs, response->job_scan->next);
-}
-
-/** Reads one page of a scan. Servers of version 0.3 ignore `limit`. On OK, the caller frees *page. */
-static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, bool only_failed, uint32_t limit, struct jobs_page **page, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
-{
-    Mcomp__V1__JobScan scan = MCOMP__V1__JOB_SCAN__INIT;
-    Mcomp__V1__Part part;
-    scan.part = &part;
-    scan.from = from;
-    scan.only_failed = only_failed;
-    scan.limit = limit;
-    *page = NULL;
-    const struct structure_query query = {WIRE_OP_JOB_SCAN, &scan, &part, 0, handle_scan_result, page};
-    enum mcomp_status status = structure_query(&jobs->structure, &query, timeout_ms, error);
-    if (status != MCOMP_OK || !*page)
-        return status == MCOMP_OK ? error_memory(error) : status;
+    struct jobs_query *scan = query->arg;
+    if (!build_page(&scan->page, response->job_scan->jobs, response->job_scan->n_jobs, response->job_scan->next))
+        return false;
+    struct jobs_page *page = scan->page;
+    if (!page || !scan->scan.only_failed)
+        return true;
     size_t kept = 0;
-    for (size_t i = 0; i < (*page)->count; i++) /* these servers also ignore `only_failed` */
-        if (!only_failed || (*page)->jobs[i].job.state == MCOMP_JOB_FAILED)
-            (*page)->jobs[kept++] = (*page)->jobs[i];
-    (*page)->count = kept;
-    return MCOMP_OK;
+    for (size_t i = 0; i < page->count; i++) /* servers of version 0.3 ignore `only_failed` */
+        if (page->jobs[i].job.state == MCOMP_JOB_FAILED)
+            page->jobs[kept++] = page->jobs[i];
+    page->count = kept;
+    return true;
 }
 
-/* ---- lookups ---- */
+void jobs_query_page(struct jobs_query *query, uint64_t cursor, bool only_failed, uint32_t limit)
+{
+    *query = (struct jobs_query){.query = {WIRE_OP_JOB_SCAN, &query->scan, &query->part, 0, handle_scan_result, query}, .scan = MCOMP__V1__JOB_SCAN__INIT};
+    query->scan.part = &query->part;
+    query->scan.from = cursor;
+    query->scan.only_failed = only_failed;
+    query->scan.limit = limit;
+}
 
 static bool handle_get_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    return build_page(query->arg, &response->job_get->job, response->job_get->job ? 1 : 0, 0);
+    struct jobs_query *get = query->arg;
+    return build_page(&get->page, &response->job_get->job, response->job_get->job ? 1 : 0, 0);
 }
+
+static void init_get(struct jobs_query *query, Mcomp__V1__JobGet__JobCase job_case)
+{
+    *query = (struct jobs_query){.query = {WIRE_OP_JOB_GET, &query->get, &query->part, 0, handle_get_result, query}, .get = MCOMP__V1__JOB_GET__INIT};
+    query->get.part = &query->part;
+    query->get.job_case = job_case;
+}
+
+void jobs_query_by_number(struct jobs_query *query, uint64_t number)
+{
+    init_get(query, MCOMP__V1__JOB_GET__JOB_NUMBER);
+    query->get.number = number;
+}
+
+void jobs_query_by_key(struct jobs_query *query, const void *key, size_t key_bytes)
+{
+    init_get(query, MCOMP__V1__JOB_GET__JOB_KEY);
+    query->get.key = (ProtobufCBinaryData){key_bytes, (uint8_t *)(uintptr_t)key};
+}
+
+/** Sends the query and waits for it. On OK, the caller frees query->page. */
+static enum mcomp_status run_query(struct mcomp_jobs *jobs, struct jobs_query *query, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    enum mcomp_status status = structure_query(&jobs->structure, &query->query, timeout_ms, error);
+    return status == MCOMP_OK && !query->page ? error_memory(error) : status;
+}
+
+/** Reads one page of a scan. On OK, the caller frees *page. */
+static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, bool only_failed, uint32_t limit, struct jobs_page **page, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
+{
+    struct jobs_query query;
+    jobs_query_page(&query, from, only_failed, limit);
+    enum mcomp_status status = run_query(jobs, &query, timeout_ms, error);
+    *page = query.page;
+    return status;
+}
+
+/* ---- lookups ---- */
 
 static enum mcomp_status store_found_job(const struct jobs_page *page, struct mcomp_job_info *info, struct mcomp_error *error)
 {
@@ -110,35 +134,29 @@ static enum mcomp_status store_found_job(const struct jobs_page *page, struct mc
     return copied ? MCOMP_OK : error_memory(error);
 }
 
-static enum mcomp_status get_job(struct mcomp_jobs *jobs, Mcomp__V1__JobGet get, struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status get_job(struct mcomp_jobs *jobs, struct jobs_query *query, struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct jobs_page *page = NULL;
-    Mcomp__V1__Part part;
-    get.part = &part;
-    const struct structure_query query = {WIRE_OP_JOB_GET, &get, &part, 0, handle_get_result, &page};
-    enum mcomp_status status = structure_query(&jobs->structure, &query, timeout_ms, error);
+    enum mcomp_status status = run_query(jobs, query, timeout_ms, error);
     if (status == MCOMP_OK)
-        status = page ? store_found_job(page, info, error) : error_memory(error);
-    free(page);
+        status = store_found_job(query->page, info, error);
+    free(query->page);
     return status;
 }
 
 enum mcomp_status mcomp_jobs_get(struct mcomp_jobs *jobs, uint64_t number, struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    Mcomp__V1__JobGet get = MCOMP__V1__JOB_GET__INIT;
-    get.job_case = MCOMP__V1__JOB_GET__JOB_NUMBER;
-    get.number = number;
-    return get_job(jobs, get, info, timeout_ms, error);
+    struct jobs_query query;
+    jobs_query_by_number(&query, number);
+    return get_job(jobs, &query, info, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_get_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_job_info *info, uint32_t timeout_ms,
                                         struct mcomp_error *error)
 {
-    Mcomp__V1__JobGet get = MCOMP__V1__JOB_GET__INIT;
-    get.job_case = MCOMP__V1__JOB_GET__JOB_KEY;
-    get.key = (ProtobufCBinaryData){key_bytes, (uint8_t *)(uintptr_t)key};
+    struct jobs_query query;
+    jobs_query_by_key(&query, key, key_bytes);
     enum mcomp_status status = jobs_check_key(key_bytes, error);
-    return status == MCOMP_OK ? get_job(jobs, get, info, timeout_ms, error) : status;
+    return status == MCOMP_OK ? get_job(jobs, &query, info, timeout_ms, error) : status;
 }
 
 /* ---- scanning ---- */

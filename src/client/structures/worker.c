@@ -10,7 +10,6 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "client/conn/connect.h"
 #include "client/queue.h"
 #include "client/structures/dict_operation.h"
 #include "client/structures/wait.h"
@@ -145,9 +144,8 @@ static bool has_take_in_flight(const struct mcomp_worker *worker)
 
 static bool is_unreachable(struct job_source *source)
 {
-    const struct mcomp_worker *worker = source->worker;
-    const struct conn *conn = worker->queue->conns[split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address)];
-    return conn && conn_is_unreachable(conn);
+    const struct wire_part part = dict_first_part(&source->jobs->structure);
+    return jobs_node_is_unreachable(source->worker->queue, &part);
 }
 
 /** Returns the jobs that were taken but not handed out, without counting their attempts. If that fails, their leases expire. */

@@ -55,7 +55,7 @@ enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_locati
 
 enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step, struct mcomp_error *error)
 {
-    struct txn_step added = {.location = location, .number = step->results.number, .added = step->results.added};
+    struct txn_step added = {.location = location, .number = step->results.number, .added = step->results.added, .part_id = step->queue_id};
     added.message = jobs_pack_step(step, &added.bytes);
     return add_step(txn, &added, error);
 }
@@ -97,6 +97,8 @@ enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *er
     for (uint32_t i = 0; i < steps->count; i++) {
         struct txn_step *step = &steps->step[i];
         step->part = location_part_for_hash(step->location, step->hash);
+        if (step->part_id)
+            step->part.id = step->part_id;
         step->node = split_node(&txn->grid->segment, step->part.address);
         if (is_first_in_region(steps, i) && !txn_mark_region(txn, step->part.address, step->part.length))
             return error_memory(error);

@@ -12,6 +12,7 @@ struct txn_step {
     struct structure_location *location; /* borrowed */
     uint32_t hash;           /* location_hash_key() of its key, or 0 if it has none */
     struct wire_part part;   /* location used in the last commit */
+    uint64_t part_id;        /* if not 0, the id that the part must have. For asynchronous commits only: a blocking one would look for it forever */
     uint32_t node;           /* node of that part */
     uint8_t *message;        /* owned; encoded Step, whose `part` is replaced when it is sent */
     size_t bytes;
