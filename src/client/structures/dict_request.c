@@ -359,6 +359,8 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
     opened->opening->found = jobs ? LOCATION_JOBS : log ? LOCATION_LOG : LOCATION_DICT;
     if (jobs)
         opened->opening->jobs = (struct mcomp_jobs_counts){jobs->waiting, jobs->delayed, jobs->taken, jobs->failed};
+    if (jobs && jobs->options)
+        opened->opening->found_attempts = jobs->options->attempts;
     if (log)
         opened->opening->log = (struct mcomp_log_state){log->first, log->next - 1, log->first_ms, log->used_bytes, log->room_bytes};
     if (state && state->options)

@@ -121,6 +121,7 @@ struct open_part_args {
     uint64_t region_epoch;      /* region epoch that the node must have, or 0 for any */
     enum location_kind found;   /* output: the kind of structure in the region */
     struct hash_range found_range; /* output: the hash range in the part's header */
+    uint32_t found_attempts;    /* output: attempts per job of a job queue */
     struct mcomp_dict_state state;
     struct mcomp_jobs_counts jobs;
     struct mcomp_log_state log; /* output; complete even without `count` */

@@ -48,9 +48,9 @@ static const struct method methods[] = {
     // GRID(ReleaseLock, release_lock, 0),
     // GRID(WatchLock, watch_lock, 0),
 
-    // GRID(CreateResource, create_resource, 0),
-    // GRID(DescribeResource, describe_resource, 0),
-    // GRID(DropResource, drop_resource, 0),
+    GRID(CreateResource, create_resource, 0),
+    GRID(DescribeResource, describe_resource, METHOD_READ_ONLY),
+    GRID(DropResource, drop_resource, 0),
     {0},
 };
 
