@@ -291,6 +291,7 @@ struct connecting {
     uint32_t attempts;     /* since the last success */
     uint8_t process;       /* enum process: the one that is, or was last, tried */
     bool moving;           /* HELLO: on the node's Unix socket */
+    bool impersonating;    /* HELLO: Hello has been answered, and Impersonate is in flight */
     bool reached;          /* in this attempt, a process has answered, if only that it does not serve the node */
     struct err last_error; /* of the last attempt; code OK: none yet */
 };

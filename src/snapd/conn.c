@@ -31,6 +31,12 @@ void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const c
     log_line(LOG_WARN, "conn", op, keys, "%s", what);
 }
 
+void conn_log_operation(const struct conn *conn, const char *op, const char *file, enum mcomp_status status)
+{
+    const struct oplog_peer peer = {conn->stream.channel.fd, conn->rights ? &conn->rights->identity : NULL, conn->via};
+    oplog_append_event(conn->conns->snapd->config, &peer, op, file, status);
+}
+
 /* ---- closing ---- */
 
 static void count_held(struct conn *conn, uint64_t held)
@@ -96,6 +102,7 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct conn *conn = arg;
     conn_request(conn, body, bytes);
+    conn->is_used = true;
     if (stream_is_open(&conn->stream))
         settle(conn);
     else
@@ -188,7 +195,7 @@ const struct listener_refusal *conns_serve(void *arg, struct channel *channel)
     conns->first = conn;
     conns->count++;
     if (who)
-        oplog_append_event(conns->snapd->config, &conn->stream.channel, "log-in", NULL, MCOMP_OK);
+        conn_log_operation(conn, "log-in", NULL, MCOMP_OK);
     return NULL;
 }
 
@@ -196,7 +203,7 @@ void conns_refuse(void *arg, struct channel *channel, enum mcomp_status code, co
 {
     const struct conns *conns = arg;
     struct outgoing *out = exchange_answer(0, code, why);
-    oplog_append_event(conns->snapd->config, channel, "refuse", NULL, code);
+    oplog_append_event(conns->snapd->config, &(struct oplog_peer){.fd = channel->fd, .user = channel_peer(channel)}, "refuse", NULL, code);
     if (out)
         (void)channel_send(channel, out->part, 1);
     free(out);
@@ -218,7 +225,7 @@ bool conn_refresh_rights(struct conn *conn)
         rights_reload_if_changed();
     if (!conn->rights || !rights_are_stale(conn->rights))
         return true;
-    if (rights_create(&rights, &conn->rights->identity, &err) != MCOMP_OK) {
+    if (rights_renew(&rights, conn->rights, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         return false;
     }
@@ -243,7 +250,7 @@ void conns_renew_rights(struct conns *conns)
 /** The certificate has ended since the handshake: the client comes back with a new one. It may finish what it is doing, but not begin more and more. */
 static void see_end(struct conn *conn)
 {
-    int64_t over_s = (int64_t)ev_now(conn->conns->loop) - conn->rights->identity.not_after_s;
+    int64_t over_s = (int64_t)ev_now(conn->conns->loop) - rights_expiry_s(conn->rights);
     bool busy = conn->tasks > 0 || conn->stream.unsent > 0;
     if (over_s <= 0 || (busy && over_s <= RIGHTS_EXPIRY_GRACE_S))
         return;

@@ -47,6 +47,8 @@ struct conn {
     uint64_t pull_bytes; /* that tasks in flight may come back with */
     char fetched[SNAPSHOT_NAME_BYTES]; /* the last file that the client fetched from, which the operation log has */
     uint64_t held;       /* this connection's part of conns->held */
+    uint16_t via;        /* a VIA_ value of oplog_line.h; not 0 once the connection has sent Impersonate */
+    bool is_used;        /* it has sent a frame, so it is too late for Impersonate */
     bool froze;          /* a Freeze came over it */
     bool of_node;        /* something came over it that only the process which acts for the node answers */
     bool abandoned;      /* the stream is closed, and those who have its tasks know */
@@ -80,6 +82,9 @@ void conn_request(struct conn *conn, const uint8_t *body, size_t bytes);
 
 /** Log one line about this connection, within the allowance. */
 void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const char *what);
+
+/** Appends an entry with the connection's user to the operation log. `file` names the snapshot, or is NULL. */
+void conn_log_operation(const struct conn *conn, const char *op, const char *file, enum mcomp_status status);
 
 /** Send what there is to be sent, take no more requests, and close. */
 void conn_finish(struct conn *conn);

@@ -22,21 +22,22 @@ const char *format_peer_address(int fd, char text[PEER_TEXT_BYTES])
     return text;
 }
 
-void oplog_append_event(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status)
+void oplog_append_event(const struct config *config, const struct oplog_peer *peer, const char *op, const char *file, enum mcomp_status status)
 {
     static atomic_bool failing; /* suppresses repeated error messages until a write succeeds */
     char client[PEER_TEXT_BYTES], who[IDENTITY_TEXT_BYTES] = "";
     struct err err;
     if (!config->oplog.file[0])
         return;
-    if (channel_peer(channel))
-        identity_text(channel_peer(channel), who);
+    if (peer->user)
+        identity_text(peer->user, who);
     struct oplog_line line = {.utc_ns = clock_utc_ns(),
-                              .client = format_peer_address(channel->fd, client),
+                              .client = format_peer_address(peer->fd, client),
                               .op = op,
                               .length = file && status == MCOMP_OK ? config_total_bytes(config) : 0,
                               .status = status,
                               .identity = who,
+                              .via = peer->via,
                               .file = file};
     bool failed = oplog_line_append(config->oplog.file, &line, &err) != MCOMP_OK;
     if (failed && !atomic_exchange(&failing, true))

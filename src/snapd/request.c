@@ -8,10 +8,10 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "base/text.h"
+#include "net/daemon/oplog_line.h"
 #include "snapd/conn.h"
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
-#include "snapd/oplog.h"
 #include "snapd/round/director.h"
 #include "snapd/round/member.h"
 
@@ -93,6 +93,28 @@ static enum mcomp_status check_rights(const struct rights *rights, const Request
     default:
         return err_set(err, MCOMP_PERMISSION_DENIED, "no user may use this operation");
     }
+}
+
+/** Returns true if the request is allowed after Impersonate. One that this version does not know is, so that it gets UNIMPLEMENTED. */
+static bool is_allowed_via_gateway(const Request *request)
+{
+    switch (request->op_case) {
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP__NOT_SET:
+        return true;
+    default:
+        return false;
+    }
+}
+
+static enum mcomp_status authorize(const struct conn *conn, const Request *request, struct err *err)
+{
+    if (conn->via && !is_allowed_via_gateway(request))
+        return err_set(err, MCOMP_PERMISSION_DENIED, RIGHTS_NOT_VIA_GATEWAY_TEXT);
+    return conn->rights ? check_rights(conn->rights, request, err) : MCOMP_OK;
 }
 
 /** Copy what the operation says to the task. Errors: what is wrong with it. */
@@ -230,7 +252,38 @@ static void note_fetch(struct conn *conn, const char *name)
     if (strcmp(conn->fetched, name) == 0)
         return;
     snprintf(conn->fetched, sizeof conn->fetched, "%s", name);
-    oplog_append_event(conn->conns->snapd->config, &conn->stream.channel, "fetch-snapshot", name, MCOMP_OK);
+    conn_log_operation(conn, "fetch-snapshot", name, MCOMP_OK);
+}
+
+static enum mcomp_status check_grid(const struct config *config, const Request *request, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    if (strcmp(request->grid, config->grid) == 0)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "this is the grid \"%s\", not %s", config->grid, text_quote(request->grid, quoted));
+}
+
+/** Turns a gateway's connection into a connection of its caller. A refusal closes it, since further requests would run with the node's rights. */
+static void impersonate(struct conn *conn, const Request *request)
+{
+    const Mcomp__Snapshot__V1__Impersonate *user = request->impersonate;
+    struct rights *rights = NULL;
+    struct err err;
+    enum mcomp_status code = check_grid(conn->conns->snapd->config, request, &err);
+    if (code == MCOMP_OK && conn->is_used)
+        code = err_set(&err, MCOMP_FAILED_PRECONDITION, "Impersonate must be the first request on a connection");
+    if (code == MCOMP_OK)
+        code = rights_impersonate(&rights, conn->rights, user->identity, user->serial, user->expiry_s, &err);
+    if (code == MCOMP_OK) {
+        rights_free(conn->rights);
+        conn->rights = rights;
+        conn->via = rights ? (uint16_t)(VIA_NODE_0 + rights->via.node) : VIA_UNKNOWN_NODE;
+    }
+    if (conn->rights)
+        conn_log_operation(conn, code == MCOMP_OK ? "log-in" : "refuse", NULL, code);
+    conn_answer(conn, exchange_answer(request->id, code, code == MCOMP_OK ? "" : err.text));
+    if (code != MCOMP_OK)
+        conn_finish(conn);
 }
 
 /** Answer *request, or hand it on, which may take it: then it is NULL. */
@@ -238,16 +291,18 @@ static void run(struct conn *conn, Request **taken)
 {
     const Request *request = *taken;
     struct snapd *snapd = conn->conns->snapd;
-    if (strcmp(request->grid, snapd->config->grid) != 0) {
-        char text[EXCHANGE_TEXT_BYTES_MAX], quoted[TEXT_QUOTE_BYTES];
-        snprintf(text, sizeof text, "this is the grid \"%s\", not %s", snapd->config->grid, text_quote(request->grid, quoted));
-        conn_answer(conn, exchange_answer(request->id, MCOMP_FAILED_PRECONDITION, text));
+    struct err err;
+    if (request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_IMPERSONATE) {
+        impersonate(conn, request);
         return;
     }
-    struct err err;
-    if (conn->rights && check_rights(conn->rights, request, &err) != MCOMP_OK) {
+    if (check_grid(snapd->config, request, &err) != MCOMP_OK) {
+        conn_answer(conn, exchange_answer(request->id, MCOMP_FAILED_PRECONDITION, err.text));
+        return;
+    }
+    if (authorize(conn, request, &err) != MCOMP_OK) {
         conn_answer(conn, exchange_answer(request->id, MCOMP_PERMISSION_DENIED, err.text));
-        oplog_append_event(snapd->config, &conn->stream.channel, operation_name(request), NULL, MCOMP_PERMISSION_DENIED);
+        conn_log_operation(conn, operation_name(request), NULL, MCOMP_PERMISSION_DENIED);
         return;
     }
     conn->of_node |= is_of_node(request);

@@ -36,8 +36,10 @@ static int compare_texts(const char *a, int a_bytes, const char *b, int b_bytes)
 
 static int compare_programs(const void *a, const void *b)
 {
-    const struct mcomp_client *left = ((const struct client_row *)a)->client, *right = ((const struct client_row *)b)->client;
+    const struct client_row *left_row = a, *right_row = b;
+    const struct mcomp_client *left = left_row->client, *right = right_row->client;
     int order = strcmp(left->user, right->user);
+    order = order ? order : strcmp(left_row->origin.via, right_row->origin.via);
     order = order ? order : strcmp(left->program, right->program);
     order = order ? order : strcmp(left->library, right->library);
     order = order ? order : (left->process_id > right->process_id) - (left->process_id < right->process_id);
@@ -119,7 +121,9 @@ static void fill_cells(struct table_cell *cells, const struct client_row *row)
     const struct mcomp_client *client = row->client;
     bool each = row->node != CLIENT_ANY_NODE;
     snprintf(cells[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, row->node);
-    put_text(&cells[COLUMN_USER], client->user, TABLE_CELL_BYTES - 1, "-");
+    char user[sizeof client->user + sizeof " via " + sizeof row->origin.via];
+    snprintf(user, sizeof user, "%s%s%s", client->user, !*row->origin.via ? "" : *client->user ? " via " : "via ", row->origin.via);
+    put_text(&cells[COLUMN_USER], user, TABLE_CELL_BYTES - 1, "-");
     put_text(&cells[COLUMN_PROGRAM], client->program, TABLE_CELL_BYTES - 1, "unknown");
     put_text(&cells[COLUMN_LIBRARY], client->library, TABLE_CELL_BYTES - 1, "unknown");
     put_text(&cells[COLUMN_ADDRESS], client->address, each ? (int)TABLE_CELL_BYTES - 1 : host_bytes(client->address), "unknown");

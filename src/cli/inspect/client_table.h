@@ -4,13 +4,14 @@
 #define CLI_INSPECT_CLIENT_TABLE_H
 
 #include "cli/cli.h"
-#include "mcomp_look.h"
+#include "client/admin/clients.h"
 
 #define CLIENT_ANY_NODE UINT32_MAX
 
 /** A table row for one connection, or for all connections of a program. */
 struct client_row {
     const struct mcomp_client *client; /* Borrowed. The row's first connection, for the shared fields and the address. */
+    struct client_origin origin;
     uint32_t node;                     /* CLIENT_ANY_NODE in a merged row. */
     uint32_t connections, requests;
     uint64_t connected_ms;             /* Age of the oldest connection. */
@@ -19,7 +20,7 @@ struct client_row {
 
 struct client_row client_row_from_client(const struct mcomp_client *client, uint32_t node);
 
-/** Merges rows with the same user, program, process and host. Returns the new row count. */
+/** Merges rows with the same user, gateway, program, process and host. Returns the new row count. */
 size_t client_rows_merge(struct client_row *rows, size_t count);
 
 /** Sorts rows by current throughput, then by total bytes, in descending order. */

@@ -52,6 +52,7 @@ struct clients_query {
     enum mcomp_status status;
     struct mcomp_error error;     /* Valid if `status` is not OK. */
     struct mcomp_client *clients; /* Owned. */
+    struct client_origin *origins; /* Owned. One for each client. */
     size_t count;
     const char *user, *address;   /* Select the connections to close. */
     uint32_t ended;
@@ -103,8 +104,10 @@ static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, cons
 
 static void free_queries(struct clients_query *query, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         free(query[i].clients);
+        free(query[i].origins);
+    }
     free(query);
 }
 
@@ -137,14 +140,16 @@ static void *list_node_clients(void *arg)
     size_t more = 1;
     while (more > 0) {
         struct mcomp_client *larger = realloc(query->clients, (query->count + CLIENTS_PER_REQUEST) * sizeof *larger);
-        if (!larger) {
+        query->clients = larger ? larger : query->clients;
+        struct client_origin *origins = realloc(query->origins, (query->count + CLIENTS_PER_REQUEST) * sizeof *origins);
+        query->origins = origins ? origins : query->origins;
+        if (!larger || !origins) {
             query->status = MCOMP_RESOURCE_EXHAUSTED;
             snprintf(query->error.text, sizeof query->error.text, "out of memory");
             return NULL;
         }
-        query->clients = larger;
-        query->status = mcomp_node_clients(query->grid, query->node, query->count ? larger[query->count - 1].connection : 0, larger + query->count,
-                                           CLIENTS_PER_REQUEST, &more, query->timeout_ms, &query->error);
+        query->status = clients_list(query->grid, query->node, query->count ? larger[query->count - 1].connection : 0, larger + query->count,
+                                     origins + query->count, CLIENTS_PER_REQUEST, &more, query->timeout_ms, &query->error);
         query->count += more;
     }
     return NULL;
@@ -166,11 +171,12 @@ static json_t *text_json(const char *text)
 static json_t *row_json(const struct client_row *row)
 {
     const struct mcomp_client *client = row->client;
-    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node", json_integer(row->node), "connection",
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o}", "node", json_integer(row->node), "connection",
                      output_json_number(client->connection), "user", text_json(client->user), "address", text_json(client->address), "program",
                      text_json(client->program), "library", text_json(client->library), "process_id",
                      client->process_id ? output_json_number(client->process_id) : json_null(), "connected_ms", output_json_number(client->connected_ms),
-                     "requests", output_json_number(client->requests), "total", traffic_json(&client->total), "rate", traffic_json(&client->rate));
+                     "requests", output_json_number(client->requests), "total", traffic_json(&client->total), "rate", traffic_json(&client->rate),
+                     "grpc", row->origin.is_grpc, "via", text_json(row->origin.via));
 }
 
 static enum cli_exit print_json(const struct cli *cli, const struct client_row *rows, size_t count)
@@ -191,8 +197,10 @@ static enum cli_exit print_clients(const struct cli *cli, const struct clients_q
         return cli_quit(cli, CLI_FAILED, "out of memory");
     count = 0;
     for (uint32_t i = 0; i < nodes; i++)
-        for (size_t at = 0; at < query[i].count; at++)
-            rows[count++] = client_row_from_client(&query[i].clients[at], query[i].node);
+        for (size_t at = 0; at < query[i].count; at++) {
+            rows[count] = client_row_from_client(&query[i].clients[at], query[i].node);
+            rows[count++].origin = query[i].origins[at];
+        }
     if (!each && !cli->json)
         count = client_rows_merge(rows, count);
     client_rows_sort(rows, count);
@@ -295,6 +303,8 @@ const struct command command_clients = {
                    "they read and write, per second over the last 5 to 10 seconds and in total since\n"
                    "they connected. A narrow terminal shows fewer columns. Reads that programs on a\n"
                    "node's machine make directly from its memory are not counted.\n"
+                   "A gRPC caller has the program gRPC. What its gateway reads and writes for it is\n"
+                   "shown separately, as in \"user ana via node 1\".\n"
                    "With --json, show each connection separately.\n"
                    "Exits 4 if a node did not answer; the others are still shown.",
     .examples = "  mcomp clients\n"

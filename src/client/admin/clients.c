@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Lists the clients that are connected to a node, with their traffic, and disconnects them. */
+#include "client/admin/clients.h"
+
 #include <string.h>
 
 #include "base/text.h"
 #include "client/call.h"
-#include "mcomp_look.h"
 
 struct client_list {
     struct mcomp_client *list; /* borrowed from the caller */
+    struct client_origin *origins; /* borrowed from the caller; may be NULL */
     size_t capacity, count;
 };
 
@@ -35,19 +37,30 @@ static bool handle_client_list(const struct query *query, const Mcomp__V1__Respo
         text_show(to->address, sizeof to->address, from->address, strlen(from->address));
         text_show(to->program, sizeof to->program, from->program, strlen(from->program));
         text_show(to->library, sizeof to->library, from->library, strlen(from->library));
+        if (output->origins) {
+            struct client_origin *origin = &output->origins[output->count - 1];
+            origin->is_grpc = from->grpc;
+            text_show(origin->via, sizeof origin->via, from->via, strlen(from->via));
+        }
     }
     return true;
 }
 
-enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity, size_t *count,
-                                     uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status clients_list(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, struct client_origin *origins, size_t capacity,
+                               size_t *count, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct client_list output = {.list = list, .capacity = capacity};
+    struct client_list output = {.list = list, .origins = origins, .capacity = capacity};
     Mcomp__V1__ClientsQuery request = MCOMP__V1__CLIENTS_QUERY__INIT;
     request.after = after;
     enum mcomp_status status = call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_client_list, &output, timeout_ms, error);
     *count = status == MCOMP_OK ? output.count : 0;
     return status;
+}
+
+enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity, size_t *count,
+                                     uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return clients_list(grid, node, after, list, NULL, capacity, count, timeout_ms, error);
 }
 
 static bool handle_end_clients(const struct query *query, const Mcomp__V1__Response *response)

@@ -201,7 +201,8 @@ static void begin_tls(struct conn *conn)
 {
     struct tls_context *context = conn->queue->grid->security;
     struct err why;
-    (void)!tls_context_refresh(context, &why);
+    if (!conn->queue->grid->impersonation) /* a node reloads its own certificate, on SIGHUP */
+        (void)!tls_context_refresh(context, &why);
     if (tls_context_check_dates(context, &why) != MCOMP_OK) {
         conn_refused(conn, &why);
         return;
@@ -262,11 +263,16 @@ static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
 
 bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
 {
-    switch (hello_validate(conn, response)) {
+    const struct mcomp *grid = conn->queue->grid;
+    bool is_hello = !conn->connecting.impersonating;
+    switch (is_hello ? hello_validate(conn, response) : hello_validate_impersonate(conn, response)) {
     case HELLO_ACCEPTED:
-        if (!conn->queue->grid->discovery)
+        if (is_hello && !grid->discovery)
             take_offers(conn, response->full->hello);
-        conn_ready(conn);
+        if (is_hello && grid->impersonation)
+            hello_send_impersonate(conn);
+        else
+            conn_ready(conn);
         return true;
     case HELLO_REFUSED:
         conn_refused(conn, &conn->fault);
@@ -285,6 +291,8 @@ void conn_switch_to_unix(struct conn *conn)
 {
     struct channel near;
     uint64_t number = conn->connecting.unix_offer;
+    if (conn->state != CONN_READY) /* the offer stays until Impersonate has been answered */
+        return;
     conn->connecting.unix_offer = 0;
     if (number == 0 || number == conn->connecting.unix_tried || !socket_connect_unix(&near, number))
         return;
@@ -390,7 +398,8 @@ void conn_refused(struct conn *conn, const struct err *why)
         conn_attempt_failed(conn, why);
         return;
     }
-    if (conn->connecting.route.cached) { /* the address may have come to another node since */
+    /* A cached address may have come to another node since, unless the node has just identified itself in its response to Hello. */
+    if (conn->connecting.route.cached && !(conn->state == CONN_HELLO && conn->connecting.impersonating)) {
         route_record_failure(conn->queue->grid, conn->node, false);
         conn_attempt_failed(conn, why);
         return;

@@ -20,7 +20,7 @@ void conn_connected(struct conn *conn);
 /** Advances the TLS handshake. May run user callbacks if the node rejects the client. */
 void conn_advance_handshake(struct conn *conn);
 
-/** Handles the response to Hello. May run user callbacks if the node rejects the client. Returns false if the caller must stop reading from
+/** Handles the response to Hello or Impersonate. May run user callbacks if the node rejects the client. Returns false if the caller must stop reading from
  *  the connection. */
 bool conn_handle_hello(struct conn *conn, const struct wire_response *response);
 
@@ -59,6 +59,12 @@ void hello_send(struct conn *conn, uint64_t unix_key);
 
 /** Validates the response to Hello. */
 enum hello_verdict hello_validate(struct conn *conn, const struct wire_response *response);
+
+/** Sends the handle's Impersonate. Call it once Hello has been accepted. */
+void hello_send_impersonate(struct conn *conn);
+
+/** Validates the response to Impersonate. */
+enum hello_verdict hello_validate_impersonate(struct conn *conn, const struct wire_response *response);
 
 /* ---- disconnecting ---- */
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Hello, the first request on a connection. */
+/** Hello, the first request on a connection, and Impersonate, the second one of a per-user client. */
 #include "client/conn/connect.h"
 
 #include <inttypes.h>
@@ -8,6 +8,7 @@
 
 #include "base/text.h"
 #include "client/conn/send.h"
+#include "client/impersonation.h"
 
 #define PROTOCOL_VERSION 1u
 
@@ -37,6 +38,7 @@ void hello_send(struct conn *conn, uint64_t unix_key)
     request.timeout_ms = grid->connect_timeout_ms;
     request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
     request.hello = &hello;
+    conn->connecting.impersonating = false;
     conn_send_first(conn, &request);
 }
 
@@ -78,7 +80,7 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
 {
     const struct mcomp *grid = conn->queue->grid;
     struct err *why = &conn->fault;
-    if (response->id != ID_HELLO || (response->status == MCOMP_OK && response->result != WIRE_OP_HELLO)) {
+    if (response->id != ID_HELLO || (response->status == MCOMP_OK && (response->result != WIRE_OP_HELLO || conn_has_partial_frame(conn)))) {
         (void)conn_set_fault(conn, "the first response does not match Hello");
         return HELLO_INVALID;
     }
@@ -105,4 +107,34 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
     if (result->max_message > grid->config.server.max_message)
         conn->max_message = grid->config.server.max_message;
     return check_memory(conn, result, why) == MCOMP_OK ? HELLO_ACCEPTED : HELLO_REFUSED;
+}
+
+void hello_send_impersonate(struct conn *conn)
+{
+    struct impersonation *user = conn->queue->grid->impersonation;
+    Mcomp__V1__Impersonate impersonate = MCOMP__V1__IMPERSONATE__INIT;
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    impersonate.identity = user->identity;
+    impersonate.serial = user->serial;
+    impersonate.expiry_s = user->expiry_s;
+    request.id = ID_HELLO;
+    request.op_case = MCOMP__V1__REQUEST__OP_IMPERSONATE;
+    request.impersonate = &impersonate;
+    conn->connecting.impersonating = true;
+    conn_send_first(conn, &request);
+}
+
+enum hello_verdict hello_validate_impersonate(struct conn *conn, const struct wire_response *response)
+{
+    if (response->id != ID_HELLO || (response->status == MCOMP_OK && response->result != WIRE_OP_IMPERSONATE)) {
+        (void)conn_set_fault(conn, "the second response does not match Impersonate");
+        return HELLO_INVALID;
+    }
+    if (response->status == MCOMP_OK)
+        return HELLO_ACCEPTED;
+    if (response->status == MCOMP_UNIMPLEMENTED)
+        err_set(&conn->fault, MCOMP_UNIMPLEMENTED, IMPERSONATION_OLD_NODE_FORMAT, (unsigned)conn->node);
+    else
+        conn_response_error(response, &conn->fault);
+    return response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE ? HELLO_RETRY_LATER : HELLO_REFUSED;
 }

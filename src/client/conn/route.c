@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/lock_guard.h"
+#include "client/conn/resolver.h"
 
 #define CACHED_MAX (ROUTE_ADDRESSES_MAX / 2)
 
@@ -57,9 +58,18 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
     return process_endpoint(grid, node, process)->text;
 }
 
+/** Like config_resolve(). Sets *is_stale if the addresses may be out of date. */
+static enum mcomp_status resolve(const struct mcomp *grid, const struct config_endpoint *endpoint, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
+                                 size_t *count, bool *is_stale, struct err *err)
+{
+    if (grid->impersonation)
+        return resolver_find(endpoint, out, out_len, max, count, is_stale, err);
+    return config_resolve(endpoint, false, out, out_len, max, count, err);
+}
+
 /** Resolves the names of both processes. Called without the lock, since DNS may be slow and other threads must keep using the cache.
  *  Errors: that of the last failed name, if neither resolves. */
-static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t node, struct address_list found[2], struct err *err)
+static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t node, struct address_list found[2], bool *is_stale, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++) {
@@ -67,7 +77,7 @@ static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t no
         found[process].count = 0;
         if (endpoint->port == 0)
             continue;
-        enum mcomp_status one = config_resolve(endpoint, false, found[process].address, found[process].bytes, CACHED_MAX, &found[process].count, err);
+        enum mcomp_status one = resolve(grid, endpoint, found[process].address, found[process].bytes, CACHED_MAX, &found[process].count, is_stale, err);
         if (one != MCOMP_OK) {
             found[process].count = 0;
             status = one;
@@ -98,10 +108,11 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     struct address_list found[2];
     enum mcomp_status status = MCOMP_OK;
     pthread_mutex_lock(&entry->lock);
-    route->cached = entry->known || (only >= 0 && entry->process[only].count > 0); /* a failover probe must not wait for DNS */
+    /* A failover probe must not wait for DNS. A per-user client never does, and may have got only one process's addresses so far. */
+    route->cached = !grid->impersonation && (entry->known || (only >= 0 && entry->process[only].count > 0));
     if (!route->cached) {
         pthread_mutex_unlock(&entry->lock);
-        status = resolve_processes(grid, node, found, err);
+        status = resolve_processes(grid, node, found, &route->cached, err);
         pthread_mutex_lock(&entry->lock);
         update_cache_locked(entry, found);
     }
@@ -121,10 +132,11 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
     route->count = route->at = 0;
     if (grid->address_cache)
         return find_cached_route(grid, node, only, route, err);
-    enum mcomp_status status = config_resolve(&grid->config.node[node].address, false, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, err);
+    route->cached = false;
+    const struct config_endpoint *endpoint = process_endpoint(grid, node, PROCESS_HOME);
+    enum mcomp_status status = resolve(grid, endpoint, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, &route->cached, err);
     route->count = status == MCOMP_OK ? route->count : 0;
     route->first = PROCESS_HOME;
-    route->cached = false;
     route->split = route->count;
     return status;
 }

@@ -34,7 +34,7 @@ static inline enum process route_process(const struct route *route)
 }
 
 /** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one process, or is -1.
- *  May block on name resolution. Thread-safe.
+ *  May block on name resolution, unless the handle is a per-user client (resolver.h). Thread-safe.
  *  Errors: those of config_resolve(); the list is then empty. */
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
 

@@ -41,7 +41,8 @@ enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool 
     if (!renew) /* a plain query is enough, since the Hello response carries the epoch */
         return node_status_query(grid, node, NULL, NULL, timeout_ms, error);
     enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch, &grid->region_epochs[node], timeout_ms, error);
-    return status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status; /* older nodes have no epochs */
+    /* Older nodes have no epochs. A per-user client also gets UNIMPLEMENTED from a node that has them, but does not know Impersonate. */
+    return status == MCOMP_UNIMPLEMENTED && !grid->impersonation ? MCOMP_OK : status;
 }
 
 enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error)

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/crc32.h"
+#include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
@@ -70,9 +71,11 @@ static uint64_t requested_part_bytes(const struct mcomp_dict *dict)
     return nodes == 1 ? dict->bytes : dict->bytes && bytes < STRUCTURE_BYTES_MIN ? STRUCTURE_BYTES_MIN : bytes;
 }
 
-static enum mcomp_status report_old_server(struct mcomp_error *error, uint64_t node)
+static enum mcomp_status report_old_server(const struct mcomp *grid, struct mcomp_error *error, uint64_t node)
 {
     struct err err;
+    if (grid->impersonation) /* the error already says that the node does not know Impersonate */
+        return MCOMP_UNIMPLEMENTED;
     return FAIL(error, MCOMP_UNIMPLEMENTED, "the server of node %" PRIu64 " is of an earlier release, which has no dictionaries, queues and logs: upgrade it",
                   node);
 }
@@ -84,7 +87,7 @@ static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node,
     struct wire_part none = {.address = node * mcomp_segment_size(grid)};
     struct open_part_args args = {0};
     enum mcomp_status status = dict_open_part(grid, &none, &args, region_io_remaining_ms(deadline_ns), error);
-    return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(error, node) : status;
+    return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(grid, error, node) : status;
 }
 
 /** Returns true if a new structure on this node starts small, because the node gives it more space when it needs it. The size of a cache or log is its
@@ -220,7 +223,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
         status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     }
     if (status == MCOMP_UNIMPLEMENTED)
-        return report_old_server(error, found->part.address / mcomp_segment_size(dict->grid));
+        return report_old_server(dict->grid, error, found->part.address / mcomp_segment_size(dict->grid));
     return status;
 }
 

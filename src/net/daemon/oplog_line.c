@@ -11,23 +11,40 @@
 
 #include "base/file_permissions.h"
 
+const char *via_text(uint16_t via, char text[VIA_TEXT_BYTES])
+{
+    if (via >= VIA_NODE_0)
+        snprintf(text, VIA_TEXT_BYTES, "node %d", via - VIA_NODE_0);
+    else
+        snprintf(text, VIA_TEXT_BYTES, "%s", via == VIA_NONE ? "" : "gateway");
+    return text;
+}
+
+/** Appends " KEY=user/ana" for "user ana" to a line of `used` bytes, unless the name is empty. Returns the new length. */
+static int append_name(char text[OPLOG_LINE_BYTES], int used, const char *key, const char *name)
+{
+    if (!name[0])
+        return used;
+    int added = snprintf(text + used, OPLOG_LINE_BYTES - (size_t)used, " %s=%s", key, name);
+    char *space = strchr(text + used + 1, ' ');
+    if (space)
+        *space = '/'; /* values must not contain spaces */
+    return used + added;
+}
+
 size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYTES])
 {
     time_t seconds = (time_t)(line->utc_ns / 1000000000u);
     struct tm tm;
+    char via[VIA_TEXT_BYTES];
     gmtime_r(&seconds, &tm);
     int n = snprintf(text, OPLOG_LINE_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d.%06uZ client=%s op=%s addr=0x%" PRIx64 " len=%" PRIu64 " status=%s",
                      tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec, (unsigned)(line->utc_ns % 1000000000u / 1000u),
                      line->client, line->op, line->address, line->length, status_name(line->status));
     if (line->file)
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);
-    if (line->identity[0]) {
-        int from = n;
-        n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " who=%s", line->identity);
-        char *space = strrchr(text + from, ' ');
-        if (space > text + from)
-            *space = '/'; /* values must not contain spaces */
-    }
+    n = append_name(text, n, "who", line->identity);
+    n = append_name(text, n, "via", via_text(line->via, via));
     n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, "\n");
     MC_ASSERT(n > 0 && (unsigned)n < OPLOG_LINE_BYTES);
     return (size_t)n;

@@ -10,6 +10,14 @@
 
 #define OPLOG_LINE_BYTES 512u
 
+/** Whose gateway a connection belongs to: none, that of a node (VIA_NODE_0 plus its number), or, without TLS, an unknown one. */
+enum { VIA_NONE, VIA_UNKNOWN_NODE, VIA_NODE_0 };
+
+#define VIA_TEXT_BYTES 16u
+
+/** Formats a VIA_ value as "", "gateway" or "node 1". Returns `text`. */
+const char *via_text(uint16_t via, char text[VIA_TEXT_BYTES]);
+
 struct oplog_line {
     uint64_t utc_ns;
     const char *client;          /* client's network address */
@@ -17,6 +25,7 @@ struct oplog_line {
     uint64_t address, length;
     enum mcomp_status status;
     const char *identity;        /* identity such as "user ana", or "" if unknown */
+    uint16_t via;                /* a VIA_ value */
     const char *file;            /* snapshot file name, or NULL */
 };
 

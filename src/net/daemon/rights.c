@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "config/file_status.h"
 #include "net/tls/tag.h"
@@ -96,7 +97,7 @@ static bool grant_role_rights(struct rights *rights)
     return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
 }
 
-enum mcomp_status rights_create(struct rights **out, const struct identity *identity, struct err *err)
+static enum mcomp_status compute_rights(struct rights **out, const struct identity *identity, const struct identity *via, struct err *err)
 {
     const struct config_user *user = NULL;
     struct rights *rights = calloc(1, sizeof *rights);
@@ -104,10 +105,13 @@ enum mcomp_status rights_create(struct rights **out, const struct identity *iden
     pthread_mutex_lock(&rules.lock);
     if (rights)
         code = identity_check_revoked(identity, rules.config->security.revoked, err);
+    if (code == MCOMP_OK && via->role != IDENTITY_NONE)
+        code = identity_check_revoked(via, rules.config->security.revoked, err);
     if (code == MCOMP_OK && identity->role == IDENTITY_USER && !(user = find_user(identity, err)))
         code = MCOMP_UNAUTHENTICATED;
     if (code == MCOMP_OK) {
         rights->identity = *identity;
+        rights->via = *via;
         rights->owner = identity_tag(identity);
         rights->version = atomic_load_explicit(&rights_version, memory_order_relaxed);
         if (!(user ? grant_user_rights(rights, user) : grant_role_rights(rights)))
@@ -119,6 +123,50 @@ enum mcomp_status rights_create(struct rights **out, const struct identity *iden
     else
         rights_free(rights);
     return code;
+}
+
+enum mcomp_status rights_create(struct rights **out, const struct identity *identity, struct err *err)
+{
+    return compute_rights(out, identity, &(struct identity){0}, err);
+}
+
+enum mcomp_status rights_renew(struct rights **out, const struct rights *old, struct err *err)
+{
+    return compute_rights(out, &old->identity, &old->via, err);
+}
+
+/** Returns true if a serial number has the one spelling that struct identity allows. Any other would not match the list of revoked certificates. */
+static bool is_canonical_serial(const char *serial)
+{
+    size_t digits = strspn(serial, "0123456789abcdef");
+    return digits > 0 && digits <= 2 * IDENTITY_SERIAL_BYTES_MAX && !serial[digits] && (serial[0] != '0' || digits == 1);
+}
+
+enum mcomp_status rights_impersonate(struct rights **out, const struct rights *sender, const char *uri, const char *serial, uint64_t expiry_s, struct err *err)
+{
+    struct identity user;
+    char name[IDENTITY_TEXT_BYTES];
+    *out = NULL;
+    if (!sender && (*uri || *serial || expiry_s))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the grid has no section security, and so no users: leave the fields of Impersonate empty");
+    if (!sender)
+        return MCOMP_OK;
+    if (rights_check_privilege(sender, MAY_BE_NODE, "act for a user", err) != MCOMP_OK)
+        return MCOMP_PERMISSION_DENIED;
+    if (identity_parse(&user, uri, strlen(uri), err) != MCOMP_OK)
+        return err_wrap(err, MCOMP_INVALID_ARGUMENT, "identity");
+    if (!is_canonical_serial(serial) || expiry_s > INT64_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "serial must be 1 to 40 lower-case hexadecimal digits without leading zeros, and expiry_s less than 2^63");
+    if (user.role == IDENTITY_NODE)
+        return err_set(err, MCOMP_PERMISSION_DENIED, "a node cannot be impersonated: name a user or an administrator");
+    if (strcmp(user.grid, sender->identity.grid) != 0)
+        return err_set(err, MCOMP_UNAUTHENTICATED, "%s belongs to the grid \"%s\": use a certificate of \"%s\"", identity_text(&user, name), user.grid,
+                       sender->identity.grid);
+    if (expiry_s < clock_utc_ns() / 1000000000u)
+        return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s has expired: renew it with 'mcomp cert'", serial, identity_text(&user, name));
+    snprintf(user.serial, sizeof user.serial, "%s", serial);
+    user.not_after_s = (int64_t)expiry_s;
+    return compute_rights(out, &user, &sender->identity, err);
 }
 
 void rights_free(struct rights *rights)

@@ -26,6 +26,7 @@ enum privilege {
 /** The rights of one connection. */
 struct rights {
     struct identity identity;
+    struct identity via;              /* the node that impersonates `identity`; its role is IDENTITY_NONE if the peer acts for itself */
     unsigned privileges;              /* enum privilege */
     struct config_ranges read, write; /* owned */
     uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
@@ -46,6 +47,25 @@ void rights_reload_if_changed(void);
  *  Errors: UNAUTHENTICATED if the peer has no rights at all (the message names what mcomp.cfg lacks); RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status rights_create(struct rights **rights, const struct identity *identity, struct err *err);
 void rights_free(struct rights *rights); /* NULL is allowed */
+
+/** Computes the rights that the current mcomp.cfg gives the holder of `old`. Otherwise like rights_create(); an impersonating node is checked, too. */
+MUST_CHECK enum mcomp_status rights_renew(struct rights **rights, const struct rights *old, struct err *err);
+
+/** Checks the fields of an Impersonate request from a peer that has the rights `sender`, and computes the rights of the user that they name. Without TLS,
+ *  `sender` and the result are NULL. Owns: on OK the caller calls rights_free(). Thread-safe.
+ *  Errors: PERMISSION_DENIED unless a node impersonates a user or an administrator; INVALID_ARGUMENT; UNAUTHENTICATED if the user could not connect, either;
+ *  RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status rights_impersonate(struct rights **rights, const struct rights *sender, const char *uri, const char *serial, uint64_t expiry_s,
+                                                struct err *err);
+
+/** Returns when the first of the connection's certificates expires, in seconds since 1970. */
+static inline int64_t rights_expiry_s(const struct rights *rights)
+{
+    bool node_expires_first = rights->via.role != IDENTITY_NONE && rights->via.not_after_s < rights->identity.not_after_s;
+    return node_expires_first ? rights->via.not_after_s : rights->identity.not_after_s;
+}
+
+#define RIGHTS_NOT_VIA_GATEWAY_TEXT "a gateway may not send this request for its caller: connect with a client of the native protocol"
 
 /** Listener callback: returns true if the certificate's user may connect. */
 bool rights_admit(void *unused, const struct identity *identity, struct err *err);

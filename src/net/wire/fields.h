@@ -95,6 +95,7 @@ static inline enum wire_op op_of_field(unsigned number)
         [MCOMP__V1__REQUEST__OP_DICT_PEEK] = WIRE_OP_DICT_PEEK,
         [MCOMP__V1__REQUEST__OP_JOB_GET] = WIRE_OP_JOB_GET,
         [MCOMP__V1__REQUEST__OP_JOB_WAIT] = WIRE_OP_JOB_WAIT,
+        [MCOMP__V1__REQUEST__OP_IMPERSONATE] = WIRE_OP_IMPERSONATE,
     };
     return number < sizeof ops ? (enum wire_op)ops[number] : WIRE_OP_NONE;
 }

@@ -107,6 +107,10 @@ struct conn {
 /** Serve a connection that io_thread_adopt() gave to the thread. May free conn. */
 void conn_open(struct io_thread *io, struct conn *conn);
 
+/** Moves a connection that has no requests in progress to another tenant, and takes over the reference to it. Returns false if max_connections leaves no room
+ *  for it there: the caller must then close it. */
+MUST_CHECK bool conn_change_tenant(struct conn *conn, struct tenant *tenant);
+
 /** Close as many connections as other tenants need, of each tenant those that have been silent for longest. */
 void conn_displace_surplus(struct io_thread *io);
 

@@ -71,6 +71,8 @@ bool conn_admit(struct conn *conn, const struct request *request)
         conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;
         conn->refused_ns = conn->received_ns;
         conn_answer_error(conn, &request->message, MCOMP_UNAVAILABLE, conn_stopping_text(conn));
+        if (request->message.op == WIRE_OP_IMPERSONATE)
+            conn->state = CONN_CLOSING;
         return false;
     }
     return conn->caller.hello_done || admit_first_request(conn, request);
@@ -93,7 +95,7 @@ bool conn_refresh_rights(struct conn *conn)
     struct err err;
     if (!rights_are_stale(conn->rights))
         return true;
-    if (rights_create(&rights, &conn->rights->identity, &err) != MCOMP_OK) {
+    if (rights_renew(&rights, conn->rights, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         atomic_fetch_add(&conn->revocations, 1);
         conn->broken = true;

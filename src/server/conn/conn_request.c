@@ -110,6 +110,8 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
     }
     if (message->op == WIRE_OP_HELLO && reply->status == MCOMP_OK)
         greet(conn, message->full->hello);
+    if (message->op == WIRE_OP_IMPERSONATE && reply->status != MCOMP_OK)
+        conn->state = CONN_CLOSING; /* further requests would run with the node's rights */
     if (reply->status == MCOMP_RESOURCE_EXHAUSTED)
         throttle_start_reclaim_timer(conn->io);
 }

@@ -172,6 +172,22 @@ void conn_open(struct io_thread *io, struct conn *conn)
     schedule_tls_read(conn);
 }
 
+bool conn_change_tenant(struct conn *conn, struct tenant *tenant)
+{
+    struct tenants *tenants = &conn->io->server->tenants;
+    struct tenant *old = conn->caller.tenant;
+    MC_ASSERT(conn->kept == 0 && !conn->held && !conn->displaced);
+    buffers_account(&old->buffered, conn->pending_used + conn->unsent, 0);
+    buffers_account(&tenant->buffered, 0, conn->pending_used + conn->unsent);
+    release_slot(conn->io, old, false);
+    tenants_release(tenants, old);
+    bool is_admitted = !tenants_are_full(tenants, tenant, 0) || tenants_evict_for(tenants, tenant);
+    conn->caller.tenant = tenant;
+    atomic_fetch_add(&tenants->connections, 1);
+    atomic_fetch_add(&tenant->usage[conn->io->index].connections, 1);
+    return is_admitted;
+}
+
 /* ---- completed requests ---- */
 
 void conn_complete_request(struct conn *conn, struct retained_request *retained)
@@ -470,7 +486,7 @@ static bool poll_once_more(struct conn *conn)
 /** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client gets a minute. */
 static void check_certificate_expiry(struct conn *conn)
 {
-    int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->identity.not_after_s;
+    int64_t over_s = (int64_t)ev_now(conn->io->loop) - rights_expiry_s(conn->rights);
     if (over_s <= 0 || conn->state != CONN_OPEN)
         return;
     if (over_s > RIGHTS_EXPIRY_GRACE_S) {

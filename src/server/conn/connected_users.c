@@ -93,6 +93,14 @@ void connected_users_remove(struct connected_user *user)
     count_closed_locked(user, &user->traffic);
 }
 
+void connected_users_reassign(struct connected_user *user, const struct oplog_client *client)
+{
+    connected_users_remove(user);
+    memset(&user->traffic, 0, sizeof user->traffic);
+    memset(&user->meter, 0, sizeof user->meter);
+    connected_users_add(user, client);
+}
+
 void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hello *hello)
 {
     const char *library = hello->library[0] ? hello->library : hello->client;

@@ -28,6 +28,7 @@ struct connected_user {
     char program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES]; /* Escaped. Empty if the client did not send them. */
     uint64_t process_id;
     bool supports_growth;
+    bool is_grpc;          /* A caller of the gateway. Set it before connected_users_add(). */
     stat_counter requests; /* Requests waiting or in progress. Updated once a second. */
     struct traffic traffic;
     struct traffic_meter meter; /* Used only by the connection's thread. */
@@ -37,6 +38,9 @@ struct connected_user {
 /** Registers a connection and assigns its number. */
 void connected_users_add(struct connected_user *user, const struct oplog_client *client);
 void connected_users_remove(struct connected_user *user); /* Safe on a zeroed entry. */
+
+/** Registers a connection anew, with a new number, for another user. Its traffic so far stays in the totals of the previous one. */
+void connected_users_reassign(struct connected_user *user, const struct oplog_client *client);
 
 /** Records the client's self-description from Hello. */
 void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hello *hello);

@@ -64,16 +64,27 @@ void tenant_format_name(const struct channel *channel, char text[TENANT_TEXT_BYT
         address_text(channel->fd, text);
 }
 
-struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel)
+/** `identity` is NULL without TLS. */
+static struct tenant *acquire(struct tenants *tenants, const char *name, const struct identity *identity)
 {
-    const struct identity *identity = channel_peer(channel);
-    char text[TENANT_TEXT_BYTES];
-    tenant_format_name(channel, text);
     LOCK_GUARD(&tenants->lock);
-    struct tenant *tenant = find_or_create(tenants, text);
+    struct tenant *tenant = find_or_create(tenants, name);
     if (tenant && tenant->refs++ == 0) /* initialize only on first use, since the field is read without the lock */
         tenant->has_reserve = identity && (identity->role == IDENTITY_ADMIN || identity->role == IDENTITY_NODE);
     return tenant;
+}
+
+struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel)
+{
+    char text[TENANT_TEXT_BYTES];
+    tenant_format_name(channel, text);
+    return acquire(tenants, text, channel_peer(channel));
+}
+
+struct tenant *tenants_acquire_user(struct tenants *tenants, const struct identity *identity)
+{
+    char text[TENANT_TEXT_BYTES];
+    return acquire(tenants, identity_text(identity, text), identity);
 }
 
 void tenants_release(struct tenants *tenants, struct tenant *tenant)

@@ -66,6 +66,8 @@ void tenant_format_name(const struct channel *channel, char text[TENANT_TEXT_BYT
 
 /** Finds or creates the tenant of a channel's peer, and takes a reference. Returns NULL if out of memory. */
 struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel);
+/** Like tenants_acquire(), for an authenticated identity. */
+struct tenant *tenants_acquire_user(struct tenants *tenants, const struct identity *identity);
 /** Drops the reference of a connection that is being freed. */
 void tenants_release(struct tenants *tenants, struct tenant *tenant);
 

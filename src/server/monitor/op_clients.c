@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "net/daemon/oplog_line.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/gateway/gateway.h"
@@ -21,7 +22,7 @@
 struct client_entry {
     Mcomp__V1__ConnectedClient client;
     Mcomp__V1__Traffic total, rate;
-    char address[OPLOG_CLIENT_TEXT_BYTES], program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES];
+    char address[OPLOG_CLIENT_TEXT_BYTES], program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES], via[VIA_TEXT_BYTES];
 };
 
 struct client_list {
@@ -64,6 +65,8 @@ static bool add_client(struct connected_user *user, void *arg)
     client->library = memcpy(entry->library, user->library, sizeof entry->library);
     client->process_id = user->process_id;
     client->supports_growth = user->supports_growth;
+    client->grpc = user->is_grpc;
+    client->via = (char *)(uintptr_t)via_text(user->client.via, entry->via);
     client->connected_ms = (listing->now_ns - user->since_ns) / 1000000u;
     client->requests = (uint32_t)stat_get(&user->requests);
     fill_traffic(&entry->total, &user->traffic);

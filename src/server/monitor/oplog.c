@@ -192,7 +192,8 @@ static size_t format_record(const struct record *record, char *text)
                               .address = record->address,
                               .length = record->length,
                               .status = (enum mcomp_status)record->status,
-                              .identity = connected_users_name(record->client.who)};
+                              .identity = connected_users_name(record->client.who),
+                              .via = record->client.via};
     return oplog_line_format(&line, text);
 }
 

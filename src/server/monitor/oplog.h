@@ -23,6 +23,7 @@ struct oplog_client {
     uint8_t address[16]; /* IPv4, or the number of a process, in the first four */
     uint16_t port;
     uint16_t who;        /* connected_users_assign_number() of its user; 0: nobody knows */
+    uint16_t via;        /* a VIA_ value of oplog_line.h; not 0 once the connection has sent Impersonate */
     uint8_t family;      /* AF_INET, AF_INET6, AF_UNIX, or 0 */
 };
 

@@ -176,6 +176,7 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
 {
     switch (request->op) {
     case WIRE_OP_HELLO:
+    case WIRE_OP_IMPERSONATE:
     case WIRE_OP_STATUS:
     case WIRE_OP_STATS:
     case WIRE_OP_DIAGNOSE:

@@ -68,6 +68,8 @@ static inline enum mcomp_status op_check(const struct node *node, const struct c
     const struct operation *operation = &server_operations[request->op];
     if (!caller->hello_done && !(operation->flags & OP_BEFORE_HELLO))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the first request on a connection must be Hello");
+    if (caller->client.via && !(operation->flags & OP_VIA_GATEWAY))
+        return err_set(err, MCOMP_PERMISSION_DENIED, RIGHTS_NOT_VIA_GATEWAY_TEXT);
     enum mcomp_status code = operation->check(node, request, err);
     return code == MCOMP_OK && caller->rights ? op_check_rights(node, caller->rights, request, err) : code;
 }

@@ -6,25 +6,25 @@
 
 enum {
     ANY_TIME = OP_IDEMPOTENT | OP_BEFORE_HELLO | OP_DURING_SHUTDOWN,
-    READS = OP_GUARDED | OP_IDEMPOTENT,
-    WRITES = OP_GUARDED | OP_CHANGES | OP_LOGGED,
+    QUERY = OP_IDEMPOTENT | OP_VIA_GATEWAY,
+    READS = OP_GUARDED | QUERY,
+    WRITES = OP_GUARDED | OP_CHANGES | OP_LOGGED | OP_VIA_GATEWAY,
     LOCKS = WRITES | OP_IDEMPOTENT | OP_DEFERRED_REPLY,
     VOTE = WRITES | OP_CLIENT | OP_RECORDED,
     RESTORE = OP_RESTORES | OP_CHANGES | OP_IDEMPOTENT | OP_LOGGED
 };
 
 const struct operation server_operations[WIRE_OP_COUNT] = {
-    [WIRE_OP_NONE] = {"unknown", OTHER, OP_BEFORE_HELLO, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_NONE] = {"unknown", OTHER, OP_BEFORE_HELLO | OP_VIA_GATEWAY, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
     [WIRE_OP_HELLO] = {"hello", OTHER, ANY_TIME, RIGHT_TO_CONNECT, check_hello, zero_size, small_reply_size, run_hello},
-    [WIRE_OP_IMPERSONATE] = {"impersonate", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_STATUS] = {"status", OTHER, ANY_TIME, RIGHT_TO_CONNECT, check_nothing, zero_size, status_reply_size, run_status},
-    [WIRE_OP_STATS] = {"stats", OTHER, OP_IDEMPOTENT | OP_BEFORE_HELLO, RIGHT_TO_MONITOR, check_nothing, zero_size, stats_reply_size, run_stats},
-    [WIRE_OP_DIAGNOSE] = {"diagnose", OTHER, OP_IDEMPOTENT | OP_SLOW, RIGHT_TO_MONITOR, check_nothing, zero_size, diagnose_reply_size, run_diagnose},
-    [WIRE_OP_CLIENTS] = {"clients", OTHER, OP_IDEMPOTENT, RIGHT_TO_MONITOR, check_nothing, zero_size, clients_reply_size, run_clients},
+    [WIRE_OP_IMPERSONATE] = {"impersonate", OTHER, OP_DEFERRED_REPLY, RIGHT_TO_CONNECT, check_nothing, zero_size, small_reply_size, run_impersonate},
+    [WIRE_OP_STATUS] = {"status", OTHER, ANY_TIME | QUERY, RIGHT_TO_CONNECT, check_nothing, zero_size, status_reply_size, run_status},
+    [WIRE_OP_STATS] = {"stats", OTHER, QUERY | OP_BEFORE_HELLO, RIGHT_TO_MONITOR, check_nothing, zero_size, stats_reply_size, run_stats},
+    [WIRE_OP_DIAGNOSE] = {"diagnose", OTHER, QUERY | OP_SLOW, RIGHT_TO_MONITOR, check_nothing, zero_size, diagnose_reply_size, run_diagnose},
+    [WIRE_OP_CLIENTS] = {"clients", OTHER, QUERY, RIGHT_TO_MONITOR, check_nothing, zero_size, clients_reply_size, run_clients},
     [WIRE_OP_END_CLIENTS] = {"end-clients", OTHER, 0, RIGHT_TO_MANAGE, check_end_clients, zero_size, small_reply_size, run_end_clients},
     [WIRE_OP_RECOVER] = {"recover", OTHER, OP_SLOW, RIGHT_TO_RECOVER, check_recover, zero_size, recover_reply_size, run_recover},
-    [WIRE_OP_NEW_REGION_EPOCH] = {"new-region-epoch", OTHER, OP_IDEMPOTENT | OP_SLOW, RIGHT_TO_NAME, check_nothing, zero_size, small_reply_size,
-                                  run_new_region_epoch},
+    [WIRE_OP_NEW_REGION_EPOCH] = {"new-region-epoch", OTHER, QUERY | OP_SLOW, RIGHT_TO_NAME, check_nothing, zero_size, small_reply_size, run_new_region_epoch},
     [WIRE_OP_END_COPIES] = {"end-copies", OTHER, OP_IDEMPOTENT, RIGHT_TO_MANAGE, check_nothing, zero_size, small_reply_size, run_end_copies},
 
     [WIRE_OP_READ] = {"read", COUNTER(read), READS | OP_LOGGED, RIGHT_TO_READ, check_range, range_payload_size, read_reply_size, run_read},

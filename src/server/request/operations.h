@@ -34,7 +34,8 @@ enum operation_flag {
     OP_SLOW = 1 << 8,            /* May be slow, so it runs only on workers. */
     OP_DEFERRED_REPLY = 1 << 9,  /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_RETAINED). */
     OP_CLIENT = 1 << 10,         /* Sent by the session's own client. Other session requests may come from another node. */
-    OP_RECORDED = 1 << 11        /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
+    OP_RECORDED = 1 << 11,       /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
+    OP_VIA_GATEWAY = 1 << 12     /* Allowed after Impersonate. Never set it for administration: a node's key must not become an administrator's. */
 };
 
 /** The right that an operation requires, if rights are enforced (net/daemon/rights.h). */
@@ -81,6 +82,8 @@ operation_run run_read, run_write, run_fetch_add, run_compare_and_swap;
 /* op_node.c */
 operation_size status_reply_size;
 operation_run run_hello, run_status, run_end_copies;
+/* op_impersonate.c */
+operation_run run_impersonate;
 /* op_restore.c */
 operation_run run_new_region_epoch, run_restore_begin, run_restore_data, run_restore_end;
 /* op_txn.c */

@@ -185,6 +185,7 @@ def look_rows():
     yield "clients_after", {"id": 27, "clients": {"after": MAX64}}, OK
     yield "end_clients", {"id": 27, "endClients": {"user": "user eve", "address": "192.0.2.7"}}, OK
     yield "end_clients_nobody", {"id": 27, "endClients": {}}, INVALID
+    yield "impersonate", {"id": 27, "impersonate": {}}, OK
     yield "impersonate_without_tls", {"id": 27, "impersonate": {"identity": "mcomp://demo/user/ana", "serial": "1f", "expiryS": MAX64}}, INVALID
     yield "new_region_epoch", {"id": 28, "newRegionEpoch": {}}, OK
     yield "region_read_old_epoch", {"id": 28, "timeoutMs": 1000, "regionEpoch": 1, "read": {"address": 4096, "length": 8}}, ABORTED
@@ -301,6 +302,6 @@ def cases(mcomp):
         case = {"name": name, "direction": "request", "hex": stock.hex_text(stock.frame(parsed.SerializeToString(deterministic=True))),
                 "message": json_format.MessageToDict(parsed), "canonical": True}
         if status is not None:
-            case["server"] = {"status": status, "id": str(parsed.id), "closes": False}
+            case["server"] = {"status": status, "id": str(parsed.id), "closes": "impersonate" in message and status != OK}
         out.append(case)
     return out

@@ -18,6 +18,7 @@ static const struct expected {
     bool logged, repeatable;
 } all[] = {
     {"hello", "hello", "other", false, true},
+    {"impersonate", "impersonate", "other", false, false},
     {"read", "read", "read", true, true},
     {"write", "write", "write", true, false},
     {"fetch_add", "add", "fetch_add", true, false},
