@@ -50,6 +50,11 @@ class Certificate:
         """Returns the environment variables that make a client use this certificate."""
         return {"MCOMP_CERT": self.cert, "MCOMP_KEY": self.key, "MCOMP_CA": self.ca}
 
+    def serial(self) -> str:
+        """Returns the serial number as mcomp prints it."""
+        text = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", self.cert], capture_output=True, text=True, check=True).stdout
+        return f'{int(text.partition("=")[2], 16):x}'
+
 
 class Authority:
     """A CA that issues one grid's certificates into a directory. CAs in different directories do not trust each other, even with the same name."""
@@ -77,7 +82,7 @@ class Authority:
         """Returns the paths of a certificate that was issued earlier."""
         return Certificate(str(self.folder / f"{file}.crt"), str(self.folder / f"{file}.key"), self.ca)
 
-    def issue(self, file: str, role: str, grid: str = "", names: str | None = None, first_day: int = -1, last_day: int = 365) -> Certificate:
+    def issue(self, file: str, role: str, grid: str = "", names: str | None = None, first_day: int = -1, last_day: float = 365) -> Certificate:
         """Writes FILE.crt and FILE.key for mcomp://GRID/ROLE, replacing existing files. To get a defective certificate, pass a different `grid`, your own
         `names` (a subjectAltName such as "URI:…,DNS:…", or "" for none), or a validity period in days from today."""
         grid = grid or self.grid
@@ -100,7 +105,7 @@ class Authority:
             raise RuntimeError(f"openssl {command} failed:\n{done.stderr}")
 
 
-def _timestamp_in_days(days_from_now: int) -> str:
+def _timestamp_in_days(days_from_now: float) -> str:
     return (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=days_from_now)).strftime("%Y%m%d%H%M%SZ")
 
 

@@ -69,6 +69,17 @@ void fake_answer_hello(struct fake_answer *answer, const struct fake_node *node,
     pack(answer, &response);
 }
 
+static void answer_impersonate(struct fake_answer *answer, uint64_t id)
+{
+    Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
+    Mcomp__V1__ImpersonateResult result = MCOMP__V1__IMPERSONATE_RESULT__INIT;
+    response.id = id;
+    response.status = MCOMP__V1__STATUS__STATUS_OK;
+    response.result_case = MCOMP__V1__RESPONSE__RESULT_IMPERSONATE;
+    response.impersonate = &result;
+    pack(answer, &response);
+}
+
 void fake_answer_status(struct fake_answer *answer, uint64_t id, enum mcomp_status status)
 {
     Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
@@ -204,6 +215,10 @@ bool fake_answer_make(struct fake_answer *answer, const struct fake_node *node, 
         return answer_multi(answer, node, action, request);
     if (request->op == WIRE_OP_STATUS) {
         answer_node_status(answer, node, id);
+        return true;
+    }
+    if (request->op == WIRE_OP_IMPERSONATE) {
+        answer_impersonate(answer, id);
         return true;
     }
     if (request->op >= WIRE_OP_OPEN_SESSION && request->op <= WIRE_OP_RESOLVE)

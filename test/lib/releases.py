@@ -49,6 +49,11 @@ def server(commit: str) -> str:
     return _build(commit, "src/server/mcompd")
 
 
+def snapshot_process(commit: str) -> str:
+    """Like command_line(), for `mcomp-snapd`."""
+    return _build(commit, "src/snapd/mcomp-snapd")
+
+
 def _build(commit: str, target: str) -> str:
     top = sources(commit)
     build = os.path.join(top, "build", "release")

@@ -34,7 +34,7 @@ SCHEMA = {
     "Index": {1: ("first_address", "*uint"), 2: ("last_address", "*uint"), 3: ("offset", "*uint"), 4: ("crc32c", "*fixed32"), 5: ("chunks", "uint")},
     "Request": {1: ("id", "uint"), 2: ("grid", "string"), 8: ("freeze", "Freeze"), 9: ("cut", "Cut"), 10: ("unfreeze", "Unfreeze"),
                 11: ("pull", "Pull"), 12: ("end", "End"), 16: ("take_snapshot", "TakeSnapshot"), 17: ("round_query", "RoundQuery"),
-                18: ("list", "List"), 19: ("copy", "Copy"), 20: ("pull_file", "PullFile"), 21: ("mark", "Mark")},
+                18: ("list", "List"), 19: ("copy", "Copy"), 20: ("pull_file", "PullFile"), 21: ("mark", "Mark"), 22: ("impersonate", "Impersonate")},
     "Response": {1: ("id", "uint"), 2: ("status", "uint"), 3: ("message", "string"), 8: ("freeze", "FreezeResult"), 9: ("cut", "CutResult"),
                  11: ("pull", "PullResult"), 16: ("take_snapshot", "TakeSnapshotResult"), 17: ("round_status", "RoundStatus"),
                  18: ("list", "ListResult"), 19: ("copy", "CopyResult"), 21: ("mark", "MarkResult")},
@@ -66,6 +66,7 @@ SCHEMA = {
     "NodeRound": {1: ("round", "uint"), 2: ("pause_ns", "uint"), 3: ("pages_preserved", "uint"), 4: ("bytes_captured", "uint"),
                   5: ("capture_ns", "uint"), 6: ("complete", "bool")},
     "List": {},
+    "Impersonate": {1: ("identity", "string"), 2: ("serial", "string"), 3: ("expiry_s", "uint")},
     "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint")},
     "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string")},
 }

@@ -11,6 +11,7 @@ import pathlib
 import re
 import signal
 import subprocess
+import time
 import unittest
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -18,7 +19,7 @@ from typing import Any
 from lib import case, wire
 from lib.grid import Daemon, Grid, program
 from lib.pairs import Pairs
-from lib.snapshots import Exchange, take
+from lib.snapshots import SCHEMA, Exchange, take
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 PROTO = pathlib.Path(__file__).resolve().parents[3] / "proto"
@@ -89,6 +90,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
     "restore_begin": ({"restore_id": 1}, RESTORERS),
 }
+NOT_VIA_GATEWAY = {"hello", "recover", "end_copies", "end_clients", "restore_lost", "restore_data", "restore_end", "restore_begin"}
 # For each operation of snapshot.proto: a request to the snapshot process, and the users who may send it.
 SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "freeze": ({}, NODES),
@@ -170,8 +172,8 @@ class Rights(unittest.TestCase):
     # ---- each operation ----
 
     def test_each_operation_has_a_row(self) -> None:
-        self.assertEqual(operations_in("mcomp.proto"), set(SERVER))
-        self.assertEqual(operations_in("snapshot.proto"), set(SNAPSHOTS))
+        self.assertEqual(operations_in("mcomp.proto"), {*SERVER, "impersonate"})
+        self.assertEqual(operations_in("snapshot.proto"), {*SNAPSHOTS, "impersonate"})
 
     def test_operations_of_the_server(self) -> None:
         for who in sorted(EVERYBODY):
@@ -190,6 +192,112 @@ class Rights(unittest.TestCase):
                     with self.subTest(f"{operation} by {who}"):
                         response = process.call(operation, **fields)
                         self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed, response)
+
+    # ---- a gateway that acts for a user ----
+
+    def user_fields(self, who: str, **changes: Any) -> dict[str, Any]:
+        """Returns the fields of an Impersonate request."""
+        return {"identity": f"mcomp://{self.grid.name}/{'admin' if who == 'root' else 'user'}/{who}", "serial": "1f", "expiry_s": 1 << 40} | changes
+
+    def connect_to_both(self, who: str) -> list[wire.Connection | Exchange]:
+        """Connects to the server and the snapshot process of node 0."""
+        return [self.connect(who), self.enterContext(Exchange(self.grid, who=self.certificates[who]))]
+
+    def impersonate(self, who: str, sender: str = "node", **changes: Any) -> list[wire.Connection | Exchange]:
+        connections = self.connect_to_both(sender)
+        for connection in connections:
+            self.assertEqual(connection.call("impersonate", **self.user_fields(who, **changes))["status"], "OK")
+        return connections
+
+    def assert_closed(self, *connections: wire.Connection | Exchange) -> None:
+        for connection in connections:
+            with self.assertRaises(wire.Closed):
+                connection.receive()
+
+    def test_a_gateway_has_the_rights_of_its_user_but_cannot_administer(self) -> None:
+        for who in sorted(EVERYBODY - NODES):
+            for connection, table in zip(self.impersonate(who), (SERVER, SNAPSHOTS)):
+                for operation, (fields, allowed) in table.items():
+                    with self.subTest(f"{operation} by {who}"):
+                        response = connection.call(operation, **fields)
+                        self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed and operation not in NOT_VIA_GATEWAY, response)
+
+    def test_a_refused_impersonation_closes_the_connection(self) -> None:
+        """The request behind it, which would run with the sender's rights, is not answered."""
+        ana = self.user_fields("ana")
+        cases = [(who, ana, "PERMISSION_DENIED") for who in ("root", "keeper", "ana")]
+        cases += [("node", ana | changes, status) for changes, status in (
+            ({"identity": f"mcomp://{self.grid.name}/node/0"}, "PERMISSION_DENIED"), ({"identity": "mcomp://other/admin/root"}, "UNAUTHENTICATED"),
+            (self.user_fields("eve"), "UNAUTHENTICATED"), ({"expiry_s": 1}, "UNAUTHENTICATED"), ({"expiry_s": 1 << 63}, "INVALID_ARGUMENT"),
+            ({"identity": "", "serial": "", "expiry_s": 0}, "INVALID_ARGUMENT"), ({"identity": "ana"}, "INVALID_ARGUMENT"),
+            *(({"serial": serial}, "INVALID_ARGUMENT") for serial in ("", "01f", "1F", "1f ", "1" * 41)))]
+        for sender, fields, status in cases:
+            to_server = wire.request("impersonate", 8, **fields) + wire.request("status", 9)
+            to_process = b"".join(wire.frame(wire.encode("Request", {"grid": self.grid.name, **op}, SCHEMA)) for op in ({"impersonate": fields}, {"list": {}}))
+            for connection, requests in zip(self.connect_to_both(sender), (to_server, to_process)):
+                with self.subTest(f"{fields} by {sender}, to {type(connection).__name__}"):
+                    connection.raw(requests)
+                    self.assertEqual(connection.receive()["status"], status)
+                    self.assert_closed(connection)
+
+    def test_impersonation_comes_first_and_once(self) -> None:
+        used = self.connect_to_both("node")
+        self.assertEqual([used[0].call("read", **WORD)["status"], used[1].call("list")["status"]], ["OK", "OK"])
+        before_hello = self.enterContext(wire.Connection(self.grid.port(), hello=False, tls=True, environment=self.certificates["node"]))
+        for connection in (*used, before_hello, *self.impersonate("nobody")):
+            self.assertIn(connection.call("impersonate", **self.user_fields("root"))["status"], ("FAILED_PRECONDITION", "PERMISSION_DENIED"))
+            self.assert_closed(connection)
+
+    def test_a_gateway_cannot_decide_for_other_users(self) -> None:
+        """A node may, by naming the owner."""
+        _, name = self.prepare("keeper", os.urandom(16), {"writes": [DATA]})
+        owner = int.from_bytes(hashlib.sha256(b"user keeper").digest()[:8], "little") | 1
+        self.assertEqual(self.impersonate("ana")[0].call("decide", id=name, owner=owner)["transaction"]["outcome"], 4)  # no such session
+        self.assertEqual(self.impersonate("keeper")[0].call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
+
+    def test_a_reload_checks_the_user_and_the_node_of_a_gateway(self) -> None:
+        authority = self.grid.authorities[self.grid.name]
+        lost = authority.issue("lost-node", "node/1")
+        self.certificates["lost"] = lost.environment()
+        self.addCleanup(self.reload, USERS, "users have rights")
+        closed = [*self.impersonate("keeper", sender="lost"), *self.impersonate("root", serial="dead"), *self.impersonate("ana"), *self.impersonate("taker")]
+        server, process = self.impersonate("keeper")
+        self.grid.options["security"] = f'{self.grid.security(self.grid.name)}  revoked = "dead, {lost.serial()}"'
+        self.addCleanup(self.grid.options.pop, "security")
+        self.reload({"keeper": 'read = "all"', "taker": 'serial = "1234"'}, "users have rights")
+        self.assert_closed(*closed)
+        self.assertEqual(server.call("read", **WORD)["status"], "OK")
+        self.assert_denied(server.call("write", **DATA), "user keeper may not write")
+        self.assert_denied(process.call("list"), "user keeper may not list")
+        for connection in self.connect_to_both("node"):
+            self.assertIn("was revoked", connection.call("impersonate", **self.user_fields("root", serial="dead"))["message"])
+
+    def test_a_gateway_is_disconnected_when_either_certificate_expires(self) -> None:
+        authority = self.grid.authorities[self.grid.name]
+        for seconds in (2, 8, 32, 128):  # until the connections are made in time
+            self.certificates["brief"] = authority.issue("brief-node", "node/1", last_day=seconds / 86400).environment()
+            end_s = int(time.time()) + seconds
+            try:
+                connections = [*self.impersonate("ana", sender="brief"), *self.impersonate("ana", expiry_s=end_s)]
+            except (AssertionError, OSError, wire.Closed, wire.Malformed):
+                continue
+            self.assert_closed(*connections)
+            return
+        self.fail("the certificates were refused before they expired")
+
+    def test_a_gateway_is_listed_and_logged_with_its_user(self) -> None:
+        path = pathlib.Path(self.grid.path("operations.log"))
+        server, process = self.impersonate("bo")
+        server.call("write", address=4096, data=b"via")
+        process.call("list")
+        for line in ("op=log-in addr=0x0 len=0 status=OK", "op=write addr=0x1000 len=3 status=OK", "op=list-snapshots addr=0x0 len=0 status=PERMISSION_DENIED"):
+            wait_until(lambda line=line: f"{line} who=user/bo via=node/1\n" in path.read_text(encoding="utf-8"), what=line)
+        address = f"127.0.0.1:{server.socket.getsockname()[1]}"
+        listed = [one for one in json.loads(self.mcomp("root", "clients", "--json").stdout) if one["address"] == address and one["node"] == 0]
+        self.assertEqual([(one["user"], one["via"], one["grpc"], one["total"]["writes"]) for one in listed], [("user bo", "node 1", False, 1)])
+        self.assertRegex(self.mcomp("root", "clients").stdout, rb"(?m)^user bo via node 1 ")
+        self.assertEqual(self.mcomp("root", "clients", "end", "bo").returncode, 0)
+        self.assert_closed(server)
 
     # ---- ranges ----
 
@@ -525,6 +633,36 @@ class Rights(unittest.TestCase):
         self.reload({}, "All rights stay as they were", "user ana { read = none }\nuser ana { }\n")
         self.reload({}, "All rights stay as they were", "segment_size = 8KiB\n")
         self.assertEqual(ana.call("read", address=0, length=8)["status"], "OK")
+
+
+class Gateways(unittest.TestCase):
+    def test_a_gateway_shares_connections_as_its_user(self) -> None:
+        """It gets none of those that are reserved for nodes and administrators, and yields to other users."""
+        with Grid(tls=True, server="max_connections = 4", migration="off", start=False) as grid:
+            grid.write_config(**{'user "ana"': 'read = "all"', 'user "bo"': 'read = "all"'})
+            grid.start()
+            node = grid.authorities[grid.name].certificate("node-0").environment()
+
+            def impersonate(user: str) -> tuple[wire.Connection, str]:
+                connection = self.enterContext(wire.Connection(grid.port(), tls=True, environment=node))
+                return connection, connection.call("impersonate", identity=f"mcomp://{grid.name}/{user}", serial="1", expiry_s=1 << 40)["status"]
+
+            admitted = [impersonate("user/ana") for _ in range(4)]
+            self.assertEqual([status for _, status in admitted], ["OK"] * 4)
+            refused, status = impersonate("user/ana")
+            self.assertEqual((status, refused.until_closed()), ("RESOURCE_EXHAUSTED", []))
+            refused.close()
+            wait_until(lambda: admitted[-1][0].call("status")["node_status"]["connections"] == 4)
+            self.assertEqual(impersonate("user/bo")[1], "OK")
+            self.assertIn("another user needs this connection", admitted[0][0].until_closed()[0]["message"])
+            self.assertEqual(impersonate("admin/root")[1], "OK")
+
+    def test_without_security_a_gateway_cannot_administer(self) -> None:
+        with Grid(snapd=True, tls=False, oplog='file = "operations.log"') as grid, wire.Connection(grid.port(), tls=False) as server, Exchange(grid) as process:
+            self.assertEqual([server.call("impersonate")["status"], process.call("impersonate")["status"]], ["OK", "OK"])
+            self.assertEqual([server.call("write", **DATA)["status"], process.call("list")["status"]], ["OK", "OK"])
+            self.assertEqual([server.call("restore_begin", restore_id=1)["status"], process.call("cut", round=1)["status"]], ["PERMISSION_DENIED"] * 2)
+            wait_until(lambda: "len=8 status=OK via=gateway\n" in pathlib.Path(grid.path("operations.log")).read_text(encoding="utf-8"))
 
 
 class WaitingReaders(unittest.TestCase):
