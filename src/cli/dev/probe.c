@@ -6,10 +6,10 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "cli/snapshot/exchange.h"
 #include "mcomp.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
+#include "snapclient/exchange.h"
 
 #define READY_WAIT_NS UINT64_C(600000000000) /* allows time to replay large journals */
 #define CALL_TIMEOUT_MS 2000u
@@ -42,7 +42,7 @@ static enum mcomp_status check_snapd(const struct config *config, uint32_t node,
     struct exchange exchange = {0};
     exchange_response *round = NULL;
     uint64_t deadline_ns = exchange_deadline(CALL_TIMEOUT_MS * UINT64_C(1000000));
-    enum mcomp_status code = exchange_open(&exchange, config, node, deadline_ns, err);
+    enum mcomp_status code = exchange_open(&exchange, config, NULL, node, deadline_ns, err);
     if (code == MCOMP_OK)
         code = exchange_ask_round(&exchange, false, deadline_ns, &round, err);
     mcomp__snapshot__v1__response__free_unpacked(round, NULL);

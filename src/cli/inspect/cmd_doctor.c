@@ -146,7 +146,7 @@ static void ask(void *arg, uint32_t node)
     if (!doctor->config->node[patient->node].snapshot_address.host[0])
         return;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
-    if (exchange_open(&exchange, doctor->config, patient->node, deadline_ns, &err) != MCOMP_OK ||
+    if (exchange_open(&exchange, doctor->config, NULL, patient->node, deadline_ns, &err) != MCOMP_OK ||
         exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK) {
         snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
         patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;

@@ -103,7 +103,7 @@ uint32_t heat_last_snapshot(const struct cli *cli)
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return 0;
     uint64_t timeout_ns = snapshot_timeout_ns(cli);
-    if (exchange_open_leader(&exchange, &config, timeout_ns, &response, &ignored) == MCOMP_OK) {
+    if (exchange_open_leader(&exchange, &config, NULL, timeout_ns, &response, &ignored) == MCOMP_OK) {
         mcomp__snapshot__v1__response__free_unpacked(response, NULL);
         Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
         exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);

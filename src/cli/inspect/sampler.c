@@ -80,7 +80,7 @@ static void ask_leader(struct sampler *sampler)
     struct err ignored;
     mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
     sampler->round = NULL;
-    enum mcomp_status status = exchange_open_leader(&exchange, sampler->config, (uint64_t)sampler->timeout_ms * 1000000u, &sampler->round, &ignored);
+    enum mcomp_status status = exchange_open_leader(&exchange, sampler->config, NULL, (uint64_t)sampler->timeout_ms * 1000000u, &sampler->round, &ignored);
     sampler->is_round_hidden = status == MCOMP_PERMISSION_DENIED;
     if (status != MCOMP_OK)
         sampler->round = NULL;

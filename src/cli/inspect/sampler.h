@@ -6,9 +6,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "cli/snapshot/exchange.h"
 #include "config/config.h"
 #include "mcomp_look.h"
+#include "snapclient/exchange.h"
 
 #define SAMPLER_HISTORY 120u
 

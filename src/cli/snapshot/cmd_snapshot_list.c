@@ -11,8 +11,9 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
-#include "cli/snapshot/ask_all_nodes.h"
 #include "cli/snapshot/snapshot.h"
+#include "snapclient/ask_all_nodes.h"
+#include "snapclient/listing.h"
 #include "storage/snapshot/file.h"
 
 #define OTHERS_NS 2000000000u /* for nodes that do not lead: one that is down must not keep the list waiting */
@@ -184,26 +185,6 @@ static enum cli_exit list_folder(const struct cli *cli, const char *directory, c
 
 /* ---- from the nodes ---- */
 
-typedef Mcomp__Snapshot__V1__ListResult__File ListedFile;
-
-/** A file of a node. */
-struct found {
-    const ListedFile *file; /* borrowed */
-    uint32_t node;
-};
-
-/** By name, the newest first, which their numbers and times see to; the sound ones before others; then by node. */
-static int newest_first(const void *left, const void *right)
-{
-    const struct found *a = left, *b = right;
-    int order = strcmp(b->file->name, a->file->name);
-    if (order != 0)
-        return order;
-    if (!a->file->header != !b->file->header)
-        return a->file->header ? -1 : 1;
-    return a->node < b->node ? -1 : a->node > b->node;
-}
-
 static struct listed describe(const ListedFile *file, bool json)
 {
     const Mcomp__Snapshot__V1__Header *header = file->header;
@@ -236,18 +217,11 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
 {
     uint32_t nodes = config_node_count(config);
     size_t total = 0, count = 0;
-    for (uint32_t i = 0; i < nodes; i++)
-        total += asked[i].response ? asked[i].response->list->n_file : 0;
-    struct found *found = calloc(total + 1, sizeof *found);
+    struct file_copy *found = listing_merge(asked, nodes, &total);
     struct listed *files = calloc(total + 1, sizeof *files);
     uint32_t *node = calloc(total + 1, sizeof *node);
     enum cli_exit code = CLI_FAILED;
-    total = 0;
-    for (uint32_t i = 0; found && files && node && i < nodes; i++)
-        for (size_t j = 0; asked[i].response && j < asked[i].response->list->n_file; j++)
-            found[total++] = (struct found){.file = asked[i].response->list->file[j], .node = i};
     if (found && files && node) {
-        qsort(found, total, sizeof *found, newest_first);
         for (size_t i = 0; i < total; i++) {
             const ListedFile *file = found[i].file;
             node[i] = found[i].node;
@@ -280,7 +254,7 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     struct exchange exchange = {0};
     exchange_response *response = NULL;
     struct err err;
-    enum mcomp_status status = exchange_open_leader(&exchange, config, timeout_ns, &response, &err);
+    enum mcomp_status status = exchange_open_leader(&exchange, config, NULL, timeout_ns, &response, &err);
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
@@ -293,7 +267,8 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     leader->exchange = exchange;
     status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
     if (status == MCOMP_OK)
-        query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
+        query_all_nodes(asked, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST,
+                        timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
     enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config) : cli_fail_err(cli, &err);
     node_query_close(asked, config_node_count(config));
     free(asked);

@@ -105,13 +105,13 @@ static enum cli_exit ask(const struct cli *cli, const struct config *config, con
     uint64_t timeout_ns = snapshot_timeout_ns(cli);
     enum mcomp_status status;
     if (!node_text) {
-        status = exchange_open_leader(exchange, config, timeout_ns, response, &err);
+        status = exchange_open_leader(exchange, config, NULL, timeout_ns, response, &err);
     } else {
         enum cli_exit code = snapshot_pick_node(cli, config, node_text, &node);
         if (code != CLI_DONE)
             return code;
         uint64_t deadline_ns = exchange_deadline(timeout_ns);
-        status = exchange_open(exchange, config, node, deadline_ns, &err);
+        status = exchange_open(exchange, config, NULL, node, deadline_ns, &err);
         if (status == MCOMP_OK)
             status = exchange_ask_round(exchange, false, deadline_ns, response, &err);
     }

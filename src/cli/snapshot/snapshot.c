@@ -163,7 +163,7 @@ json_t *snapshot_ask_node(const struct config *config, uint32_t node, uint64_t t
     uint64_t deadline_ns = exchange_deadline(timeout_ns);
     if (!config->node[node].snapshot_address.host[0])
         return json_null();
-    enum mcomp_status status = exchange_open(&exchange, config, node, deadline_ns, &err);
+    enum mcomp_status status = exchange_open(&exchange, config, NULL, node, deadline_ns, &err);
     if (status == MCOMP_OK)
         status = exchange_ask_round(&exchange, false, deadline_ns, &response, &err);
     json_t *object = status == MCOMP_OK ? snapshot_status_json(config, response->round_status) : json_pack("{s:o}", "error", output_json_text(err.text));

@@ -6,8 +6,8 @@
 #include <jansson.h>
 
 #include "cli/cli.h"
-#include "cli/snapshot/exchange.h"
 #include "config/config.h"
+#include "snapclient/exchange.h"
 #include "snapshot.pb-c.h"
 
 /** Read the configuration that --config names, or the default one. Failures are told. Owns: on OK the caller calls config_free(). */

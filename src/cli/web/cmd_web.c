@@ -15,8 +15,8 @@
 #include "cli/interrupt.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
-#include "cli/snapshot/ask_all_nodes.h"
 #include "client/handle.h"
+#include "snapclient/ask_all_nodes.h"
 
 #define PROGRAM "/proc/self/exe"
 #define PEM_BYTES_MAX 65536u
@@ -71,7 +71,7 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     enum mcomp_status code = MCOMP_OK;
     if (!queries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    query_all_nodes(queries, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
+    query_all_nodes(queries, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
     for (uint32_t i = 0; code == MCOMP_OK && i < count; i++)
         if (!queries[i].response)
             code = err_set(err, queries[i].err.code, "%s", queries[i].err.text);

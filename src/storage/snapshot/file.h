@@ -50,6 +50,18 @@ MUST_CHECK enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writ
 /** Remove the temporary file. NULL is allowed. */
 void snapshot_writer_discard(struct snapshot_writer *writer);
 
+/** Receives the next bytes of a streamed file. An error fails the writer. */
+typedef enum mcomp_status snapshot_output(void *arg, const void *data, size_t bytes, struct err *err);
+
+/** Starts a copy of a snapshot that goes to `output` instead of a file. The header goes first, so it must be the complete one of the original. The same chunks
+ *  in the same order give the same bytes as in a file. Add them with snapshot_writer_put(), and always free the writer with snapshot_writer_discard().
+ *  Errors: INVALID_ARGUMENT if a field of the header is out of bounds; RESOURCE_EXHAUSTED; those of `output`. */
+MUST_CHECK enum mcomp_status snapshot_writer_open_stream(struct snapshot_writer **writer, const Mcomp__Snapshot__V1__Header *header, snapshot_output *output,
+                                                         void *arg, struct err *err);
+
+/** Writes the index and the trailer of a streamed file. Errors: DATA_LOSS, with nothing written, if the number of pages is not the header's; as of put. */
+MUST_CHECK enum mcomp_status snapshot_writer_end_stream(struct snapshot_writer *writer, struct err *err);
+
 /* ---- reading ---- */
 
 struct snapshot_reader;

@@ -48,6 +48,10 @@ struct snapshot_writer {
     struct written_block *block; /* owned; count of room */
     size_t block_count, block_room;
     struct sink *sink;      /* owned; all that goes to fd but the header; NULL: not open */
+    snapshot_output *output; /* for a stream, which has no fd, paths or sink; otherwise NULL */
+    void *output_arg;
+    uint64_t header_pages;  /* pages that the header of a stream has announced */
+    uint32_t header_crc;
     struct node_state node[];
 };
 
@@ -57,11 +61,16 @@ static enum mcomp_status fail(struct snapshot_writer *writer, enum mcomp_status 
     return status;
 }
 
+static enum mcomp_status no_index_memory(const struct snapshot_writer *writer, struct err *err)
+{
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the index of %s", writer->output ? "a snapshot" : writer->temporary);
+}
+
 /* ---- bytes to the file ---- */
 
 static enum mcomp_status append(struct snapshot_writer *writer, const void *data, size_t bytes, struct err *err)
 {
-    enum mcomp_status status = sink_append(writer->sink, data, bytes, err);
+    enum mcomp_status status = writer->output ? writer->output(writer->output_arg, data, bytes, err) : sink_append(writer->sink, data, bytes, err);
     writer->bytes += bytes;
     return status == MCOMP_OK ? status : fail(writer, status);
 }
@@ -74,7 +83,7 @@ static enum mcomp_status note_block(struct snapshot_writer *writer, const struct
         size_t room = writer->block_room ? 2 * writer->block_room : 64;
         struct written_block *grown = realloc(writer->block, room * sizeof *grown);
         if (!grown)
-            return fail(writer, err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the index of %s", writer->temporary));
+            return fail(writer, no_index_memory(writer, err));
         writer->block = grown;
         writer->block_room = room;
     }
@@ -125,7 +134,7 @@ static enum mcomp_status make_index(struct snapshot_writer *writer, Index *index
     size_t count = writer->block_count;
     *room = malloc(count * (3 * sizeof(uint64_t) + sizeof(uint32_t)) + 1);
     if (!*room)
-        return fail(writer, err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the index of %s", writer->temporary));
+        return fail(writer, no_index_memory(writer, err));
     if (count > 0)
         qsort(writer->block, count, sizeof *writer->block, by_first);
     index->n_first_address = index->n_last_address = index->n_offset = index->n_crc32c = count;
@@ -209,18 +218,31 @@ static enum mcomp_status open_temporary(struct snapshot_writer *writer, struct e
     return err_set(err, MCOMP_ABORTED, "cannot create %s: somebody removes it each time", writer->temporary);
 }
 
+/** Returns a writer without an output, or NULL with the reason in *err. */
+static struct snapshot_writer *create_writer(uint64_t segment_size, uint32_t nodes, struct err *err)
+{
+    if (!format_shape_ok(segment_size, nodes)) {
+        err_set(err, MCOMP_INVALID_ARGUMENT, "a snapshot of %" PRIu32 " nodes with %" PRIu64 " bytes each cannot be", nodes, segment_size);
+        return NULL;
+    }
+    struct snapshot_writer *writer = calloc(1, sizeof *writer + nodes * sizeof writer->node[0]);
+    if (!writer) {
+        err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to write a snapshot");
+        return NULL;
+    }
+    writer->fd = -1;
+    writer->segment_size = segment_size;
+    writer->nodes = nodes;
+    return writer;
+}
+
 enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
                                        struct err *err)
 {
     *out = NULL;
-    if (!format_shape_ok(segment_size, nodes))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a snapshot of %" PRIu32 " nodes with %" PRIu64 " bytes each cannot be", nodes, segment_size);
-    struct snapshot_writer *writer = calloc(1, sizeof *writer + nodes * sizeof writer->node[0]);
+    struct snapshot_writer *writer = create_writer(segment_size, nodes, err);
     if (!writer)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to write a snapshot");
-    writer->fd = -1;
-    writer->segment_size = segment_size;
-    writer->nodes = nodes;
+        return err->code;
     writer->directory = strdup(directory);
     writer->path = join(directory, name, "");
     writer->temporary = join(directory, name, SNAPSHOT_TEMPORARY_SUFFIX);
@@ -256,7 +278,7 @@ static enum mcomp_status check_order(struct snapshot_writer *writer, uint32_t no
         return err_set(err, MCOMP_INVALID_ARGUMENT, "chunk at address 0x%" PRIx64 " after one of node %" PRIu32 " that ends at 0x%" PRIx64, address, node,
                        state->next_address);
     if (!state->block && !(state->block = calloc(1, sizeof *state->block)))
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the index of %s", writer->temporary);
+        return no_index_memory(writer, err);
     return MCOMP_OK;
 }
 
@@ -313,26 +335,41 @@ static enum mcomp_status write_header(struct snapshot_writer *writer, const uint
     return MCOMP_OK;
 }
 
-/** Everything of the file that is still missing. */
-static enum mcomp_status complete(struct snapshot_writer *writer, Header *header, struct err *err)
+/** Fills in the fields of the header that are the writer's, and encodes it. */
+static enum mcomp_status encode_header(struct snapshot_writer *writer, Header *header, uint64_t pages, uint8_t out[SNAPSHOT_HEADER_BYTES], struct err *err)
 {
     header->format_version = FORMAT_VERSION;
     header->segment_size = writer->segment_size;
     header->nodes = writer->nodes;
     header->page_bytes = SNAPSHOT_PAGE_BYTES;
     header->chunk_bytes = SNAPSHOT_CHUNK_BYTES;
-    header->pages_stored = writer->pages;
-    uint8_t begin[SNAPSHOT_HEADER_BYTES], end[SNAPSHOT_TRAILER_BYTES];
-    struct format_trailer trailer = {.format_version = FORMAT_VERSION, .segment_size = writer->segment_size, .nodes = writer->nodes};
-    enum mcomp_status status = format_header_put(begin, header, err);
+    header->pages_stored = pages;
+    enum mcomp_status status = format_header_put(out, header, err);
     if (status == MCOMP_OK)
-        status = append_index(writer, &trailer, err);
+        writer->header_crc = crc32c(0, out, SNAPSHOT_HEADER_BYTES);
+    return status;
+}
+
+static enum mcomp_status append_index_and_trailer(struct snapshot_writer *writer, struct err *err)
+{
+    uint8_t end[SNAPSHOT_TRAILER_BYTES];
+    struct format_trailer trailer = {.format_version = FORMAT_VERSION, .header_crc = writer->header_crc, .segment_size = writer->segment_size,
+                                     .nodes = writer->nodes};
+    enum mcomp_status status = append_index(writer, &trailer, err);
     if (status != MCOMP_OK)
         return status;
-    trailer.header_crc = crc32c(0, begin, sizeof begin);
     trailer.file_bytes = writer->bytes + sizeof end;
     format_trailer_put(end, &trailer);
-    status = append(writer, end, sizeof end, err);
+    return append(writer, end, sizeof end, err);
+}
+
+/** Everything of the file that is still missing. */
+static enum mcomp_status complete(struct snapshot_writer *writer, Header *header, struct err *err)
+{
+    uint8_t begin[SNAPSHOT_HEADER_BYTES];
+    enum mcomp_status status = encode_header(writer, header, writer->pages, begin, err);
+    if (status == MCOMP_OK)
+        status = append_index_and_trailer(writer, err);
     if (status == MCOMP_OK)
         status = sink_finish(writer->sink, err);
     return status == MCOMP_OK ? write_header(writer, begin, err) : status;
@@ -365,7 +402,7 @@ static void release(struct snapshot_writer *writer)
 
 enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writer, Header *header, uint64_t *bytes, struct err *err)
 {
-    MC_ASSERT(!writer->failed);
+    MC_ASSERT(!writer->failed && !writer->output);
     enum mcomp_status status = complete(writer, header, err);
     if (status == MCOMP_OK && fsync(writer->fd) != 0)
         status = err_sys(err, errno, "cannot sync %s (%" PRIu64 " bytes) to its disk", writer->temporary, writer->bytes);
@@ -386,4 +423,35 @@ void snapshot_writer_discard(struct snapshot_writer *writer)
     if (writer->fd >= 0)
         unlink(writer->renamed ? writer->path : writer->temporary);
     release(writer);
+}
+
+/* ---- streams ---- */
+
+enum mcomp_status snapshot_writer_open_stream(struct snapshot_writer **out, const Header *header, snapshot_output *output, void *arg, struct err *err)
+{
+    uint8_t begin[SNAPSHOT_HEADER_BYTES];
+    Header copy = *header;
+    *out = NULL;
+    struct snapshot_writer *writer = create_writer(header->segment_size, header->nodes, err);
+    if (!writer)
+        return err->code;
+    writer->output = output;
+    writer->output_arg = arg;
+    writer->header_pages = header->pages_stored;
+    enum mcomp_status status = encode_header(writer, &copy, header->pages_stored, begin, err);
+    if (status == MCOMP_OK)
+        status = append(writer, begin, sizeof begin, err);
+    if (status == MCOMP_OK)
+        *out = writer;
+    else
+        release(writer);
+    return status;
+}
+
+enum mcomp_status snapshot_writer_end_stream(struct snapshot_writer *writer, struct err *err)
+{
+    MC_ASSERT(!writer->failed && writer->output);
+    if (writer->pages != writer->header_pages)
+        return fail(writer, err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, writer->pages, writer->header_pages));
+    return append_index_and_trailer(writer, err);
 }

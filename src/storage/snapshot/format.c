@@ -85,6 +85,8 @@ enum mcomp_status format_trailer_get(struct format_trailer *trailer, const uint8
 
 /* ---- the header ---- */
 
+#define PADDING_BYTES_MIN 128u /* the least length that takes two bytes as a varint */
+
 bool format_grid_name_ok(const char *name)
 {
     static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
@@ -130,8 +132,11 @@ enum mcomp_status format_header_put(uint8_t out[SNAPSHOT_HEADER_BYTES], const He
     record.header = &padded;
     /* Whatever the other fields are, padding is so long that all lengths take two bytes: the size grows with it one by one. */
     size_t room = SNAPSHOT_HEADER_BYTES - FORMAT_MAGIC_BYTES - 2;
-    padded.padding = (ProtobufCBinaryData){.len = room / 2, .data = zeros};
-    padded.padding.len += room - mcomp__snapshot__v1__record__get_packed_size(&record);
+    padded.padding = (ProtobufCBinaryData){.len = PADDING_BYTES_MIN, .data = zeros};
+    size_t shortest = mcomp__snapshot__v1__record__get_packed_size(&record);
+    if (shortest > room)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "header of a snapshot: its fields do not fit into %u bytes", SNAPSHOT_HEADER_BYTES);
+    padded.padding.len += room - shortest;
     MC_ASSERT(padded.padding.len < sizeof zeros && mcomp__snapshot__v1__record__get_packed_size(&record) == room);
     memcpy(out, FORMAT_MAGIC, FORMAT_MAGIC_BYTES);
     uint8_t *at = varint_put(out + FORMAT_MAGIC_BYTES, room);

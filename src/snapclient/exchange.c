@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/snapshot/exchange.h"
+#include "snapclient/exchange.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -36,10 +36,21 @@ static enum mcomp_status wrap(const struct exchange *exchange, struct err *err)
                     exchange->second ? node->second_snapshot_address.text : node->snapshot_address.text);
 }
 
-/** Wait until fd is ready for events. Errors: DEADLINE_EXCEEDED. */
-static enum mcomp_status wait_for(int fd, short events, uint64_t deadline_ns, struct err *err)
+static struct pollfd poll_for_cancel(const struct exchange_proxy *proxy)
 {
-    struct pollfd poll_fd = {.fd = fd, .events = events};
+    return (struct pollfd){.fd = proxy ? proxy->cancel_fd : -1, .events = POLLIN};
+}
+
+bool exchange_pause(const struct exchange_proxy *proxy, int pause_ms)
+{
+    struct pollfd cancel = poll_for_cancel(proxy);
+    return poll(&cancel, 1, pause_ms) <= 0;
+}
+
+/** Wait until the socket is ready for events. Errors: DEADLINE_EXCEEDED; CANCELLED. */
+static enum mcomp_status wait_for(const struct exchange *exchange, short events, uint64_t deadline_ns, struct err *err)
+{
+    struct pollfd fds[] = {{.fd = exchange->channel.fd, .events = events}, poll_for_cancel(exchange->proxy)};
     for (;;) {
         int wait_ms = -1;
         if (deadline_ns != EXCHANGE_NO_DEADLINE) {
@@ -47,9 +58,9 @@ static enum mcomp_status wait_for(int fd, short events, uint64_t deadline_ns, st
             uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns + NS_PER_MS - 1) / NS_PER_MS : 0;
             wait_ms = left_ms > INT32_MAX ? INT32_MAX : (int)left_ms;
         }
-        int ready = poll(&poll_fd, 1, wait_ms);
+        int ready = poll(fds, 2, wait_ms);
         if (ready > 0)
-            return MCOMP_OK;
+            return fds[1].revents ? err_set(err, MCOMP_CANCELLED, "cancelled") : MCOMP_OK;
         if (ready == 0 && wait_ms < INT32_MAX)
             return err_set(err, MCOMP_DEADLINE_EXCEEDED, "no response within the time-out");
         if (ready < 0 && errno != EINTR)
@@ -66,12 +77,29 @@ static enum mcomp_status connect_to(struct exchange *exchange, const struct sock
     struct channel *channel = &exchange->channel;
     enum mcomp_status status = connector_start(channel, address, length, err);
     for (enum channel_step step = CHANNEL_WANTS_WRITE; status == MCOMP_OK && step != CHANNEL_READY;) {
-        status = wait_for(channel->fd, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline_ns, err);
+        status = wait_for(exchange, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline_ns, err);
         if (status == MCOMP_OK && (step = connector_step(channel, context, exchange->node, err)) == CHANNEL_FAILED)
             status = err->code;
     }
     if (status != MCOMP_OK)
         channel_close(channel);
+    return status;
+}
+
+/** Gives a new connection the rights of the proxy's user. On failure the channel is closed, since it still has the node's rights. */
+static enum mcomp_status impersonate(struct exchange *exchange, uint64_t deadline_ns, struct err *err)
+{
+    Mcomp__Snapshot__V1__Impersonate user = exchange->proxy->user;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_IMPERSONATE, &user);
+    exchange_response *response = NULL;
+    enum mcomp_status status = exchange_ask(exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT__NOT_SET, deadline_ns, &response, err);
+    mcomp__snapshot__v1__response__free_unpacked(response, NULL);
+    if (status == MCOMP_OK)
+        return MCOMP_OK;
+    channel_close(&exchange->channel);
+    exchange->filled = 0;
+    if (status == MCOMP_UNIMPLEMENTED)
+        err_set(err, status, "the snapshot process of node %" PRIu32 " runs an older version: upgrade the servers first", exchange->node);
     return status;
 }
 
@@ -91,7 +119,9 @@ static enum mcomp_status open_one(struct exchange *exchange, struct tls_context 
             until_ns = now_ns + (deadline_ns - now_ns) / (count - i);
         status = connect_to(exchange, &address[i], length[i], context, until_ns, err);
     }
-    return status == MCOMP_OK ? MCOMP_OK : wrap(exchange, err);
+    if (status != MCOMP_OK)
+        return wrap(exchange, err);
+    return exchange->proxy ? impersonate(exchange, deadline_ns, err) : MCOMP_OK;
 }
 
 /** Connect to one of two, and see whether it acts for the node: that is the one beside the server which serves it. *answered: it is there. */
@@ -117,15 +147,20 @@ static enum mcomp_status open_either(struct exchange *exchange, struct tls_conte
     uint64_t begin_ns = clock_mono_ns(), left_ns = deadline_ns > begin_ns ? deadline_ns - begin_ns : 0;
     uint64_t patience_ns = left_ns / 2 < CHANGING_NS ? left_ns / 2 : CHANGING_NS, each_ns = patience_ns / 2;
     bool answered[2];
+    struct err refusal = {.code = MCOMP_OK};
     do {
         for (int second = 0; second < 2; second++) {
             exchange->second = second;
             if (open_acting(exchange, context, clock_mono_ns() + each_ns, &answered[second], err) == MCOMP_OK)
                 return MCOMP_OK;
+            if (exchange->proxy && err->code == MCOMP_UNIMPLEMENTED)
+                refusal = *err;
         }
-        if (answered[0] || answered[1])
-            (void)poll(NULL, 0, PAUSE_MS);
-    } while ((answered[0] || answered[1]) && clock_mono_ns() < begin_ns + patience_ns);
+        if (refusal.code != MCOMP_OK) { /* an older process that does not act would have answered UNAVAILABLE */
+            *err = refusal;
+            return err->code;
+        }
+    } while ((answered[0] || answered[1]) && exchange_pause(exchange->proxy, PAUSE_MS) && clock_mono_ns() < begin_ns + patience_ns);
     exchange->second = answered[1] && !answered[0];
     return open_one(exchange, context, deadline_ns, err);
 }
@@ -141,6 +176,8 @@ static enum mcomp_status open_exchange(struct exchange *exchange, bool finds_act
                        "%s: node %" PRIu32 " has no snapshot_address: give each node one, as in node %" PRIu32
                        " { address = \"HOST:PORT\" snapshot_address = \"HOST:PORT\" }",
                        config->path, node, node);
+    if (exchange->proxy)
+        return (finds_acting ? open_either : open_one)(exchange, exchange->proxy->tls, deadline_ns, err);
     enum mcomp_status status = tls_files_open_client(&context, config, NULL, err);
     if (status != MCOMP_OK)
         return wrap(exchange, err);
@@ -149,16 +186,17 @@ static enum mcomp_status open_exchange(struct exchange *exchange, bool finds_act
     return status;
 }
 
-enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns, struct err *err)
+enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node, uint64_t deadline_ns,
+                                struct err *err)
 {
-    *exchange = (struct exchange){.config = config, .node = node, .channel.fd = -1};
+    *exchange = (struct exchange){.config = config, .proxy = proxy, .node = node, .channel.fd = -1};
     return open_exchange(exchange, config->node[node].second_snapshot_address.host[0] != 0, deadline_ns, err);
 }
 
-enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, uint32_t node, bool second, uint64_t deadline_ns,
-                                        struct err *err)
+enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node, bool second,
+                                        uint64_t deadline_ns, struct err *err)
 {
-    *exchange = (struct exchange){.config = config, .node = node, .second = second, .channel.fd = -1};
+    *exchange = (struct exchange){.config = config, .proxy = proxy, .node = node, .second = second, .channel.fd = -1};
     return open_exchange(exchange, false, deadline_ns, err);
 }
 
@@ -187,7 +225,7 @@ static enum mcomp_status send_all(struct exchange *exchange, const uint8_t *byte
             bytes += n;
             length -= (size_t)n;
         } else if (errno == EAGAIN) {
-            enum mcomp_status status = wait_for(exchange->channel.fd, POLLOUT, deadline_ns, err);
+            enum mcomp_status status = wait_for(exchange, POLLOUT, deadline_ns, err);
             if (status != MCOMP_OK)
                 return status;
         } else {
@@ -251,7 +289,7 @@ static enum mcomp_status receive_frame(struct exchange *exchange, uint64_t deadl
         else if (n == 0)
             return err_set(err, MCOMP_UNAVAILABLE, "the process closed the connection");
         else if (errno == EAGAIN)
-            status = wait_for(exchange->channel.fd, POLLIN, deadline_ns, err);
+            status = wait_for(exchange, POLLIN, deadline_ns, err);
         else
             status = broken(exchange, err);
         if (status != MCOMP_OK)
@@ -324,11 +362,11 @@ enum mcomp_status exchange_ask_round(struct exchange *exchange, bool newest, uin
 /* ---- the leader ---- */
 
 /** Connect and ask for the round. On failure nothing is left open. */
-static enum mcomp_status open_and_ask(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t timeout_ns,
-                                      exchange_response **round, struct err *err)
+static enum mcomp_status open_and_ask(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
+                                      uint64_t timeout_ns, exchange_response **round, struct err *err)
 {
     uint64_t deadline_ns = exchange_deadline(timeout_ns);
-    enum mcomp_status status = exchange_open(exchange, config, node, deadline_ns, err);
+    enum mcomp_status status = exchange_open(exchange, config, proxy, node, deadline_ns, err);
     if (status == MCOMP_OK)
         status = exchange_ask_round(exchange, false, deadline_ns, round, err);
     if (status != MCOMP_OK)
@@ -343,8 +381,8 @@ static void drop(struct exchange *exchange, exchange_response **round)
     *round = NULL;
 }
 
-enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct config *config, uint64_t timeout_ns, exchange_response **round,
-                                       struct err *err)
+enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint64_t timeout_ns,
+                                       exchange_response **round, struct err *err)
 {
     bool silent[GRID_NODES_MAX] = {false}, answered = false;
     struct err first = {.code = MCOMP_OK}, *failure = &first, ignored;
@@ -353,7 +391,7 @@ enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct c
         /* The node that was asked, and then the one that it names. */
         uint32_t node = asked;
         for (unsigned step = 0; step < 2 && !silent[node]; step++) {
-            if (open_and_ask(exchange, config, node, timeout_ns, round, failure) != MCOMP_OK) {
+            if (open_and_ask(exchange, config, proxy, node, timeout_ns, round, failure) != MCOMP_OK) {
                 silent[node] = true;
                 failure = &ignored;
                 break;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Sends a request to the snapshot processes of all nodes in parallel. */
-#ifndef CLI_SNAPSHOT_ASK_ALL_NODES_H
-#define CLI_SNAPSHOT_ASK_ALL_NODES_H
+#ifndef SNAPCLIENT_ASK_ALL_NODES_H
+#define SNAPCLIENT_ASK_ALL_NODES_H
 
-#include "cli/snapshot/exchange.h"
+#include "snapclient/exchange.h"
 
 /** Connection to one node, and its response. Zero-initialize it before the first request. */
 struct node_query {
@@ -16,12 +16,12 @@ struct node_query {
 
 /** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all have responded or
  *  `timeout_ns` expires (0 for no timeout). */
-void query_all_nodes(struct node_query *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
-                  uint64_t timeout_ns);
+void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *request,
+                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
 
 /** Like query_all_nodes(), but with a separate request for each node. Skips nodes whose request is NULL. */
-void query_each_node(struct node_query *node, const struct config *config, const exchange_request *const *requests,
-                   Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
+void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *const *requests,
+                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
 
 /** Pins `other` to the snapshot process that `asked` did not use, and `asked` to its own. Returns false if the node has only one. */
 bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node);

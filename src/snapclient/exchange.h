@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A client of the exchange (snapshot.proto): connections to snapshot processes, one request at a time on each. Blocks, but never beyond a deadline.
  *  Look-ups of host names are the exception: they take what the system's resolver takes. */
-#ifndef CLI_SNAPSHOT_EXCHANGE_H
-#define CLI_SNAPSHOT_EXCHANGE_H
+#ifndef SNAPCLIENT_EXCHANGE_H
+#define SNAPCLIENT_EXCHANGE_H
 
 #include <stddef.h>
 #include <stdint.h>
@@ -27,9 +27,17 @@ static inline exchange_request exchange_request_of(Mcomp__Snapshot__V1__Request_
     return request;
 }
 
+/** Lets a node connect on behalf of a user. Wherever a function takes a proxy, NULL means that the program connects as itself. */
+struct exchange_proxy {
+    struct tls_context *tls;               /* the node's; NULL if the grid has no TLS */
+    Mcomp__Snapshot__V1__Impersonate user; /* the first request of each connection */
+    int cancel_fd;                         /* once this is readable, every wait fails with CANCELLED */
+};
+
 /** A connection. One thread. Zeroed, or after a failed exchange_open: may be closed. */
 struct exchange {
     const struct config *config; /* borrowed; NULL: not open */
+    const struct exchange_proxy *proxy; /* borrowed; may be NULL */
     uint32_t node;
     bool second;            /* it is to the snapshot process beside the node's second server */
     struct channel channel; /* owned */
@@ -40,12 +48,12 @@ struct exchange {
 
 /** Connect to a node's snapshot process until deadline_ns (monotonic).
  *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED naming node and address; FAILED_PRECONDITION the node has no snapshot_address; those of tls_files_open_client();
- *  UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns,
-                                           struct err *err);
+ *  UNAUTHENTICATED. With a proxy: UNIMPLEMENTED if the process is too old for it; its refusal of the user. */
+MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
+                                           uint64_t deadline_ns, struct err *err);
 /** Like exchange_open(), but for a node with two snapshot processes, connects to the given one, whether or not it acts for the node. */
-MUST_CHECK enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, uint32_t node, bool second, uint64_t deadline_ns,
-                                                   struct err *err);
+MUST_CHECK enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
+                                                   bool second, uint64_t deadline_ns, struct err *err);
 void exchange_close(struct exchange *exchange);
 
 /** Send a request; its id and grid are filled in here. Errors: as of open; the connection is of no more use. */
@@ -70,8 +78,11 @@ MUST_CHECK enum mcomp_status exchange_ask_round(struct exchange *exchange, bool 
 /** Connect to the leader: node 0 is asked who leads, and the next one if it cannot be reached. *round: what the leader says of its round; the caller
  *  frees it. timeout_ns: for each connection with its question, 0 = none.
  *  Errors: UNAVAILABLE or DEADLINE_EXCEEDED when no node, or none that leads, can be reached; what else a node answered. */
-MUST_CHECK enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct config *config, uint64_t timeout_ns,
-                                                  exchange_response **round, struct err *err);
+MUST_CHECK enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy,
+                                                  uint64_t timeout_ns, exchange_response **round, struct err *err);
+
+/** Waits for `pause_ms` between two attempts. Returns false, early, if the proxy is cancelled. */
+bool exchange_pause(const struct exchange_proxy *proxy, int pause_ms);
 
 /** timeout_ns from now; 0 = no deadline. */
 uint64_t exchange_deadline(uint64_t timeout_ns);

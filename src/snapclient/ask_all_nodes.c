@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/snapshot/ask_all_nodes.h"
+#include "snapclient/ask_all_nodes.h"
 
 #include <stdlib.h>
 
@@ -8,6 +8,7 @@
 struct query_job {
     struct node_query *target;
     const struct config *config;
+    const struct exchange_proxy *proxy;
     uint32_t node;
     exchange_request request;
     Mcomp__Snapshot__V1__Response__ResultCase result;
@@ -23,9 +24,9 @@ static void *query_node(void *arg)
     uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
     enum mcomp_status status = MCOMP_OK;
     if (!target->exchange.config && target->is_pinned)
-        status = exchange_open_process(&target->exchange, query->config, query->node, target->second, deadline_ns, &target->err);
+        status = exchange_open_process(&target->exchange, query->config, query->proxy, query->node, target->second, deadline_ns, &target->err);
     else if (!target->exchange.config)
-        status = exchange_open(&target->exchange, query->config, query->node, deadline_ns, &target->err);
+        status = exchange_open(&target->exchange, query->config, query->proxy, query->node, deadline_ns, &target->err);
     target->second = target->exchange.second;
     if (status == MCOMP_OK)
         status = exchange_ask(&target->exchange, &query->request, query->result, deadline_ns, &target->response, &target->err);
@@ -34,25 +35,25 @@ static void *query_node(void *arg)
     return NULL;
 }
 
-void query_each_node(struct node_query *node, const struct config *config, const exchange_request *const *requests,
-                   Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
+void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *const *requests,
+                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
 {
     struct query_job query[GRID_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < config_node_count(config); i++)
         if (requests[i])
-            query[count++] = (struct query_job){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
+            query[count++] = (struct query_job){.target = &node[i], .config = config, .proxy = proxy, .node = i, .request = *requests[i], .result = result,
                                                 .timeout_ns = timeout_ns};
     run_parallel(query_node, query, sizeof *query, count);
 }
 
-void query_all_nodes(struct node_query *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
-                  uint64_t timeout_ns)
+void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *request,
+                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
 {
     const exchange_request *requests[GRID_NODES_MAX] = {0};
     for (uint32_t i = 0; i < config_node_count(config); i++)
         requests[i] = request;
-    query_each_node(node, config, requests, result, timeout_ns);
+    query_each_node(node, config, proxy, requests, result, timeout_ns);
 }
 
 bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node)
@@ -82,7 +83,7 @@ uint64_t query_history_start(struct node_query *listed, const struct config *con
     for (uint32_t i = 0; i < count; i++)
         if (listed[i].response && node_query_pin_other(&listed[i], &other[i], &config->node[i]))
             requests[i] = &request;
-    query_each_node(other, config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
+    query_each_node(other, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t node_ns = history_start(&listed[i]) < history_start(&other[i]) ? history_start(&listed[i]) : history_start(&other[i]);
         start_ns = node_ns > start_ns ? node_ns : start_ns;

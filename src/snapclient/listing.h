@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The nodes' lists of snapshot files. */
+#ifndef SNAPCLIENT_LISTING_H
+#define SNAPCLIENT_LISTING_H
+
+#include "snapclient/ask_all_nodes.h"
+
+typedef Mcomp__Snapshot__V1__ListResult__File ListedFile;
+
+/** One node's copy of a file. */
+struct file_copy {
+    const ListedFile *file; /* borrowed from the node's response; it has no header if it is damaged */
+    uint32_t node;
+};
+
+/** Returns all files in the responses to List, newest first. The copies of a file are adjacent: first the intact ones, and then by node. The caller frees the
+ *  array. Returns NULL if there is no memory. */
+struct file_copy *listing_merge(const struct node_query *listed, uint32_t nodes, size_t *count);
+
+/** Asks a process for the size of one of its files. Returns 0 if that fails. Blocks. */
+uint64_t listing_file_bytes(struct exchange *exchange, const char *name, uint64_t timeout_ns);
+
+#endif
