@@ -225,7 +225,8 @@ enum mcomp_status download_from_node(struct download *download, uint32_t number,
     uint64_t deadline_ns = exchange_deadline(download->timeout_ns);
     enum mcomp_status status = exchange->config ? MCOMP_OK : exchange_open(exchange, download->config, download->proxy, number, deadline_ns, err);
     if (status == MCOMP_OK)
-        status = exchange_ask(exchange, download_prepare_request(download, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
+        status = exchange_ask(exchange, download_prepare_request(download, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns,
+                              &response, err);
     if (status != MCOMP_OK) {
         exchange_close(exchange);
         return status;
