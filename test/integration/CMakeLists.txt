@@ -172,7 +172,7 @@ mcomp_integration_test(names 1800 address)
 
 # mcomp_integration_test(grpc_rights 1800)
 
-# mcomp_integration_test(grpc_snapshots 1800)
+mcomp_integration_test(grpc_snapshots 1800)
 
 mcomp_integration_test(grpc_dictionaries 1800 address)
 mcomp_integration_test(grpc_logs 1800)

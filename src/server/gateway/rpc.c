@@ -153,6 +153,11 @@ void *rpc_alloc(struct rpc *rpc, size_t bytes)
     return memory ? memset(memory, 0, bytes) : NULL;
 }
 
+bool rpc_charge(struct rpc *rpc, size_t bytes)
+{
+    return charge(rpc->root, bytes);
+}
+
 bool rpc_defer(struct rpc *rpc, void (*cleanup)(void *arg), void *arg)
 {
     struct rpc_cleanup *entry = rpc_alloc_buffer(rpc, sizeof *entry);
@@ -309,6 +314,11 @@ void rpc_fail_with(struct rpc *rpc, const struct mcomp_error *error, enum mcomp_
 void rpc_mark_applied(struct rpc *rpc)
 {
     rpc->is_partly_applied = true;
+}
+
+void rpc_mark_not_applied(struct rpc *rpc)
+{
+    rpc->is_partly_applied = false;
 }
 
 enum mcomp_outcome outcome_of_error(const struct mcomp_error *error)

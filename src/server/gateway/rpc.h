@@ -58,6 +58,9 @@ MUST_CHECK void *rpc_alloc(struct rpc *rpc, size_t bytes);
 /** Like rpc_alloc(), for a buffer that need not be zeroed. */
 MUST_CHECK void *rpc_alloc_buffer(struct rpc *rpc, size_t bytes);
 
+/** Counts memory that the call allocates by other means against the user's share, until the call ends. Returns false if the share is used up. */
+MUST_CHECK bool rpc_charge(struct rpc *rpc, size_t bytes);
+
 /** Registers a function that runs when the call is freed, after its response has been encoded. Returns false if there is no memory. */
 MUST_CHECK bool rpc_defer(struct rpc *rpc, void (*cleanup)(void *arg), void *arg);
 
@@ -78,6 +81,9 @@ void rpc_fail_with(struct rpc *rpc, const struct mcomp_error *error, enum mcomp_
 
 /** Records that a part of the call has been applied. Any later failure, even by rpc_fail(), then has an unknown outcome. */
 void rpc_mark_applied(struct rpc *rpc);
+
+/** Reverts rpc_mark_applied(), for a change that has turned out to be refused. */
+void rpc_mark_not_applied(struct rpc *rpc);
 
 /** Returns MCOMP_NOT_DONE if the error has spans and all of them say so, and MCOMP_MAYBE otherwise. */
 enum mcomp_outcome outcome_of_error(const struct mcomp_error *error);

@@ -12,9 +12,9 @@ static const struct method methods[] = {
     GRID(Write, write, 0),
     GRID(GetGrid, get_grid, METHOD_READ_ONLY),
 
-    // GRID(TakeSnapshot, take_snapshot, METHOD_NO_DEFAULT_DEADLINE),
-    // GRID(ListSnapshots, list_snapshots, 0),
-    // GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+    GRID(TakeSnapshot, take_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+    GRID(ListSnapshots, list_snapshots, METHOD_READ_ONLY),
+    GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE | METHOD_READ_ONLY),
 
     GRID(Get, get, METHOD_READ_ONLY),
     GRID(Put, put, 0),
