@@ -24,9 +24,10 @@ def numbers(response):
 
 
 def finish_poll(client, poll, **fields):
-    """Returns the result of a long poll. It is repeated if it has returned empty, as it may on a slow machine."""
+    """Returns the result of a long poll. It may be empty only if the machine was so slow that the whole wait has passed."""
     response = poll.result()
-    return response if response.entries else wait_until(lambda: (again := client.ReadLog(**fields)).entries and again, what="an entry")
+    waited_ms = (PATIENCE_S - poll.time_remaining()) * 1000
+    return response if response.entries or waited_ms < WAIT_MS else client.ReadLog(**fields)
 
 
 class Logs(GatewayCase):
@@ -55,31 +56,32 @@ class Logs(GatewayCase):
             native.log("shared").append(b"\xff")
         self.assertEqual([entry.value for entry in self.reader.ReadLog(log="shared", after=1).entries], [api.Value(json='{"a":1}'), api.Value(data=b"\xff")])
 
-    def test_invalid_entries_and_reads_that_do_not_wait_create_nothing(self):
+    def test_invalid_entries_and_reads_create_nothing(self):
         self.assert_refused(Status.INVALID_ARGUMENT, "value is required", self.writer.AppendLog, log="missing")
         self.assert_refused(Status.INVALID_ARGUMENT, "60001 bytes", self.writer.AppendLog, log="missing", value=api.Value(data=bytes(60001)))
         self.assert_refused(Status.INVALID_ARGUMENT, "not valid JSON", self.writer.AppendLog, log="missing", value=api.Value(json=""))
-        self.assertEqual(self.reader.ReadLog(log="missing"), api.ReadLogResponse())
+        for wait_ms in (0, 100):
+            self.assertEqual(self.reader.ReadLog(log="missing", wait_ms=wait_ms), api.ReadLogResponse())
         self.assert_refused(Status.OUT_OF_RANGE, "does not exist", self.reader.ReadLog, log="missing", after=1, wait_ms=WAIT_MS)
         self.assertIsNone(find_region(self.grid, "log/missing"))
 
     def test_a_full_log_overwrites_its_oldest_entries(self):
         self.writer.AppendLog(log="full", value=ONE)
-        count = find_region(self.grid, "log/full")["bytes"] // 60000 + 2
+        count = find_region(self.grid, "log/full")["length"] // 60000 + 2
         for _ in range(count):
             self.writer.AppendLog(log="full", value=api.Value(data=bytes(60000)))
         self.assertGreater(numbers(self.reader.ReadLog(log="full"))[0], 1)
         self.assertEqual(numbers(self.reader.ReadLog(log="full", after=count)), [count + 1])
 
     def test_an_append_wakes_all_readers_that_were_not_cancelled(self):
-        polls = [self.reader.start("ReadLog", log="followed", wait_ms=WAIT_MS) for _ in range(200)]
-        wait_until(lambda: find_region(self.grid, "log/followed"), what="a waiting reader to create the log")
-        self.assertEqual(self.reader.ReadLog(log="followed", wait_ms=1100), api.ReadLogResponse())  # This takes several requests to the log's node.
-        for poll in polls[::2]:
-            poll.cancel()
-        self.writer.AppendLog(log="followed", value=ONE)
-        for poll in polls[1::2]:
-            self.assertEqual(numbers(finish_poll(self.reader, poll, log="followed")), [1])
+        for after in (0, 1):  # At first the log does not exist.
+            polls = [self.reader.start("ReadLog", log="followed", after=after, wait_ms=WAIT_MS) for _ in range(100)]
+            self.assertEqual(self.reader.ReadLog(log="followed", after=after, wait_ms=1100), api.ReadLogResponse())  # This takes several requests.
+            for poll in polls[::2]:
+                poll.cancel()
+            self.writer.AppendLog(log="followed", value=ONE)
+            for poll in polls[1::2]:
+                self.assertEqual(numbers(finish_poll(self.reader, poll, log="followed", after=after)), [after + 1])
 
     def test_a_wait_ends_before_the_deadline(self):
         self.writer.AppendLog(log="deadline", value=ONE)
@@ -103,25 +105,25 @@ class Restarts(GatewayCase):
         self.log_node = int(find_region(self.grid, "log/events")["address"]) // self.grid.segment_size
         self.client = self.enterContext(Client(self.grid, 1 - self.log_node))
 
-    def start_poll(self):
-        poll = self.client.start("ReadLog", log="events", after=1, wait_ms=WAIT_MS)
+    def start_poll(self, log="events", after=1):
+        poll = self.client.start("ReadLog", log=log, after=after, wait_ms=WAIT_MS)
         self.client.ReadLog(log="events", after=1, wait_ms=50)  # The gateway starts the calls of one connection in order.
         return poll
 
     def test_a_shutdown_ends_a_wait_with_an_empty_result(self):
         def ends_empty():
-            poll = self.start_poll()
+            polls = [self.start_poll(), self.start_poll("missing", 0)]
             self.grid.kill(1 - self.log_node, signal.SIGTERM)
             self.grid.start(1 - self.log_node)
-            return not poll.exception() and poll.result() == api.ReadLogResponse()
+            return all(not poll.exception() and poll.result() == api.ReadLogResponse() for poll in polls)
         self.assertTrue(any(ends_empty() for _ in range(5)))  # A shutdown waits only briefly for its calls, so a slow machine may fail one.
 
-    def test_a_wait_continues_after_the_node_of_the_log_was_killed(self):
+    def test_a_wait_does_not_fail_if_the_node_of_the_log_is_killed(self):
         poll = self.start_poll()
         self.grid.kill(self.log_node)
         self.grid.start(self.log_node)
         self.grid.mcomp("log", "append", "events", "second")
-        self.assertEqual(numbers(finish_poll(self.client, poll, log="events", after=1)), [2])
+        self.assertEqual(numbers(poll.result()) or numbers(self.client.ReadLog(log="events", after=1)), [2])  # An outage may end a wait early.
 
 
 if __name__ == "__main__":

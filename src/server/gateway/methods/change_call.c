@@ -5,8 +5,8 @@
 #include "mcomp.pb-c.h"
 
 #define VALUE_RESPONSE_BYTES (DICT_LONG_BYTES_MAX + 2 * DICT_KEY_BYTES_MAX) /* a response with the longest value and key */
-#define RESERVE_PAUSE_S 0.002
-#define RESERVE_RETRIES_MAX 1000u
+#define WAITING_VALUE_BYTES_MAX 16384u
+#define PAUSE_MS_MAX 64u
 
 static void submit_change(void *arg, struct resource *resource);
 
@@ -62,17 +62,18 @@ static void submit_change(void *arg, struct resource *resource)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 
-/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few dozen such reservations fit, but they last only
- *  for one round trip. So a call waits briefly for its turn before it fails. */
+/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few dozen such reservations fit, but each lasts only
+ *  for one round trip, so a call waits for its turn. A large request does not, because it may itself hold the memory that the others are waiting for. */
 static void reserve_and_submit(struct change_call *call)
 {
     struct rpc *rpc = call->rpc;
+    call->pause_ms = call->pause_ms == 0 ? 1 : call->pause_ms < PAUSE_MS_MAX ? 2 * call->pause_ms : PAUSE_MS_MAX;
     if (rpc_reserve_response(rpc, VALUE_RESPONSE_BYTES)) {
         submit_change(call, call->resource);
-    } else if (call->retries++ == RESERVE_RETRIES_MAX || rpc_time_left_ms(rpc) <= 1 || rpc_is_interrupted(rpc)) {
+    } else if (call->change.step.value.bytes > WAITING_VALUE_BYTES_MAX || rpc_time_left_ms(rpc) <= call->pause_ms || rpc_is_interrupted(rpc)) {
         rpc_fail_no_memory(rpc);
     } else {
-        ev_timer_set(&call->retry, RESERVE_PAUSE_S, 0);
+        ev_timer_set(&call->retry, call->pause_ms / 1000.0, 0);
         ev_timer_start(rpc_loop(rpc), &call->retry);
     }
 }

@@ -17,7 +17,7 @@ struct change_call {
     change_responder *respond;
     struct resource *resource;
     ev_timer retry; /* runs while the call waits for memory for its response */
-    uint32_t retries;
+    uint32_t pause_ms;
 };
 
 /** Allocates the state of a call. Returns NULL if there is no memory; the call has then failed. */

@@ -2,7 +2,10 @@
 /** The methods AppendLog and ReadLog.
  *
  *  ReadLog first reads without waiting. Once that has found no entries, an empty response is true, so the call may give it whenever its wait ends, is
- *  interrupted, or loses the log's node. The caller's next call then reports a node that is still down. */
+ *  interrupted, or loses the log's node. The caller's next call then reports a node that is still down.
+ *
+ *  A reader never creates a log: a mistyped name would take a sixteenth of a node, and readers would bring back a log that was dropped. It looks the name up
+ *  again at intervals instead. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -14,6 +17,8 @@
 #include "server/gateway/methods/values.h"
 
 #define REQUEST_WAIT_MS 1000u /* An abandoned request stays at its node this long, and counts against the limits of the user's connection. */
+#define LOOKUP_PAUSE_MS_MIN 20u
+#define LOOKUP_PAUSE_MS_MAX 640u
 
 /* ---- AppendLog ---- */
 
@@ -40,6 +45,8 @@ struct read_call {
     struct log_position after;
     uint64_t until_ns; /* end of the wait, as in wait.h */
     bool is_waiting;   /* the first read has found no entries */
+    ev_timer lookup;   /* runs between two lookups of a log that does not exist */
+    uint32_t lookup_pause_ms;
     struct log_query read;
     struct query storage;
 };
@@ -113,15 +120,28 @@ static void on_page(void *arg, const struct mcomp_completion *completion)
     free(page);
 }
 
-static void handle_missing_log(struct read_call *call)
+static void on_lookup_timer(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
 {
-    if (call->after.number > 0)
-        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again with after = 0",
-                 call->after.number);
-    else if (wait_left_ms(call) > 0)
-        resource_open(call->rpc, RESOURCE_LOG, call->request->log, true, request_entries, call);
+    struct read_call *call = timer->data;
+    if (wait_left_ms(call) > 0)
+        resource_open(call->rpc, RESOURCE_LOG, call->request->log, false, request_entries, call);
     else
         respond_empty(call->rpc);
+}
+
+static void handle_missing_log(struct read_call *call)
+{
+    uint64_t pause_ms = earlier(call->lookup_pause_ms, wait_left_ms(call));
+    if (call->after.number > 0) {
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again with after = 0",
+                 call->after.number);
+    } else if (pause_ms == 0) {
+        respond_empty(call->rpc);
+    } else {
+        call->lookup_pause_ms = (uint32_t)earlier(UINT64_C(2) * call->lookup_pause_ms, LOOKUP_PAUSE_MS_MAX);
+        ev_timer_set(&call->lookup, (double)pause_ms / 1000, 0);
+        ev_timer_start(rpc_loop(call->rpc), &call->lookup);
+    }
 }
 
 static void request_entries(void *arg, struct resource *resource)
@@ -147,8 +167,12 @@ static void request_entries(void *arg, struct resource *resource)
 static void interrupt_wait(void *arg)
 {
     struct read_call *call = arg;
-    if (call->is_waiting)
+    if (ev_is_active(&call->lookup)) {
+        ev_timer_stop(rpc_loop(call->rpc), &call->lookup);
+        respond_empty(call->rpc);
+    } else if (call->is_waiting) {
         queue_interrupt_call(rpc_queue(call->rpc), call);
+    }
 }
 
 void handle_read_log(struct rpc *rpc, const ProtobufCMessage *message)
@@ -163,6 +187,9 @@ void handle_read_log(struct rpc *rpc, const ProtobufCMessage *message)
     call->request = request;
     call->after.number = (uint64_t)request->after;
     call->until_ns = long_wait_deadline_ns(rpc_start_long_poll(rpc, (uint32_t)request->wait_ms));
+    call->lookup_pause_ms = LOOKUP_PAUSE_MS_MIN;
+    ev_init(&call->lookup, on_lookup_timer);
+    call->lookup.data = call;
     rpc_on_interrupt(rpc, interrupt_wait, call);
     resource_open(rpc, RESOURCE_LOG, request->log, false, request_entries, call);
 }
