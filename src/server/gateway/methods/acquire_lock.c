@@ -116,7 +116,7 @@ static void on_renewal_due(struct ev_loop *loop UNUSED, ev_timer *timer, int eve
 static void on_interrupt(void *arg)
 {
     struct acquisition *acquisition = arg;
-    if (!acquisition->taking)
+    if (!acquisition->taking || !acquisition->lookup.may_wait)
         return;
     acquisition->abandoned = true;
     queue_interrupt_call(rpc_queue(acquisition->rpc), acquisition);
