@@ -179,7 +179,8 @@ mcomp_integration_test(grpc_logs 1800)
 
 # mcomp_integration_test(grpc_jobs 1800)
 
-# mcomp_integration_test(grpc_locks 1800)
+mcomp_integration_test(grpc_locks 1800)
+mcomp_integration_test(grpc_standard 1800)
 
 # mcomp_integration_test(grpc_transact 1800)
 

@@ -21,7 +21,7 @@ struct acquisition {
     Mcomp__V1__Take take;
     Mcomp__V1__KeepOwner keep;
     Mcomp__V1__Release release;
-    ev_timer renewal;
+    ev_timer renewal, conclusion;
     bool taking, keeping;     /* the query is in flight */
     bool acquired, abandoned; /* the node has granted the lock; the Take was interrupted, and may still wait or win at the node */
     struct mcomp_error error; /* of the Take */
@@ -67,12 +67,10 @@ static void withdraw(struct acquisition *acquisition)
     lock_send(acquisition->rpc, acquisition->token.address, WIRE_OP_RELEASE, &acquisition->release_query, RENEWAL_INTERVAL_MS, on_withdrawn);
 }
 
-/** Continues once no query is in flight. */
-static void conclude(struct acquisition *acquisition)
+static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
 {
+    struct acquisition *acquisition = timer->data;
     enum mcomp_status status = acquisition->error.status;
-    if (acquisition->taking || acquisition->keeping)
-        return;
     if (status == MCOMP_OK && !(acquisition->acquired && rpc_is_cancelled(acquisition->rpc)))
         respond(acquisition, acquisition->acquired);
     else if (status == MCOMP_OK || acquisition->abandoned)
@@ -81,6 +79,13 @@ static void conclude(struct acquisition *acquisition)
         lock_look_up(&acquisition->lookup);
     else
         rpc_fail_with(acquisition->rpc, &acquisition->error, lock_outcome(&acquisition->take_query, status));
+}
+
+/** Concludes once no query is in flight, and after the loop has read its sockets again: a cancellation that has arrived with the grant must be seen. */
+static void conclude_soon(struct acquisition *acquisition)
+{
+    if (!acquisition->taking && !acquisition->keeping)
+        ev_timer_start(rpc_loop(acquisition->rpc), &acquisition->conclusion);
 }
 
 /* ---- waiting ---- */
@@ -96,7 +101,7 @@ static void on_keep_done(void *arg, const struct mcomp_completion *completion UN
 {
     struct acquisition *acquisition = arg;
     acquisition->keeping = false;
-    conclude(acquisition);
+    conclude_soon(acquisition);
 }
 
 static void on_renewal_due(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
@@ -144,7 +149,7 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
     ev_timer_stop(rpc_loop(acquisition->rpc), &acquisition->renewal);
     if (acquisition->keeping)
         queue_interrupt_call(rpc_queue(acquisition->rpc), acquisition);
-    conclude(acquisition);
+    conclude_soon(acquisition);
 }
 
 static void send_take(void *arg)
@@ -193,7 +198,9 @@ void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
     acquisition->wait_until_ns = acquisition->started_ns + rpc_start_long_poll(rpc, (uint32_t)request->wait_ms) * NS_PER_MS;
     acquisition->lookup = (struct lock_lookup){.rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = send_take, .arg = acquisition};
     ev_timer_init(&acquisition->renewal, on_renewal_due, 0, RENEWAL_INTERVAL_MS / 1000.0);
-    acquisition->renewal.data = acquisition;
+    ev_timer_init(&acquisition->conclusion, conclude, 0, 0);
+    ev_set_priority(&acquisition->conclusion, EV_MINPRI);
+    acquisition->renewal.data = acquisition->conclusion.data = acquisition;
     rpc_on_interrupt(rpc, on_interrupt, acquisition);
     lock_look_up(&acquisition->lookup);
 }
