@@ -182,7 +182,8 @@ mcomp_integration_test(grpc_logs 1800)
 mcomp_integration_test(grpc_locks 1800)
 mcomp_integration_test(grpc_standard 1800)
 
-# mcomp_integration_test(grpc_transact 1800)
+mcomp_integration_test(grpc_transact 1800 address)
+mcomp_integration_test(grpc_bank 1800)
 
 # mcomp_some_integration_tests(NAME FILE TLS WORDS...): runs the tests of test_FILE.py whose names contain one of the words, as integration-NAME.
 function(mcomp_some_integration_tests name file tls)
@@ -218,8 +219,9 @@ endif()
 if(NOT MCOMP_SANITIZE)
   mcomp_some_integration_tests(split_large split 0 Large)
   mcomp_some_integration_tests(migration_large migration 0 many_tenants)
-  set_property(TEST integration-split_large integration-migration_large APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
-  set_property(TEST integration-split_large integration-migration_large APPEND PROPERTY LABELS long)
+  mcomp_some_integration_tests(grpc_bank_large grpc_bank 0 Long)
+  set_property(TEST integration-split_large integration-migration_large integration-grpc_bank_large APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
+  set_property(TEST integration-split_large integration-migration_large integration-grpc_bank_large APPEND PROPERTY LABELS long)
 endif()
 
 if(NOT MCOMP_SANITIZE)

@@ -131,7 +131,7 @@ class ReplicatedGrid(Grid):
     def status(self, node: int, side: int) -> dict:
         """Returns a process's status, or {} if it is down or changing its role."""
         try:
-            with Connection(self.address(node, side), hello=False, timeout_s=STATUS_S) as connection:
+            with Connection(self.address(node, side), hello=False, timeout_s=STATUS_S, tls=self.tls) as connection:
                 return connection.call("status").get("node_status", {})
         except (OSError, Closed, Malformed):  # Malformed: a farewell
             return {}

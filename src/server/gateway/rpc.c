@@ -11,6 +11,7 @@
 #define BLOCK_BYTES 4096u /* larger allocations get a block of their own */
 #define ALIGNMENT _Alignof(max_align_t)
 #define MESSAGE_BYTES 1024u
+#define UNKNOWN_OUTCOME_TEXT "the call may have been applied: "
 #define POLL_MARGIN_MS_MAX 1000u
 #define DEADLINE_TOLERANCE_NS (10 * NS_PER_MS) /* libmcomp rounds its timeouts, and uses a coarse clock */
 
@@ -279,7 +280,8 @@ static void fail(struct rpc *rpc, enum mcomp_status status, const char *cause, b
         return;
     }
     bool is_late = clock_mono_ns() + DEADLINE_TOLERANCE_NS >= rpc->deadline_ns || status == MCOMP_DEADLINE_EXCEEDED;
-    snprintf(message, sizeof message, "the call may have been applied: %s", cause);
+    bool has_prefix = strncmp(cause, UNKNOWN_OUTCOME_TEXT, strlen(UNKNOWN_OUTCOME_TEXT)) == 0; /* it is the error of a nested call */
+    snprintf(message, sizeof message, "%s%s", has_prefix ? "" : UNKNOWN_OUTCOME_TEXT, cause);
     finish(rpc, &(struct rpc_result){.status = is_late ? MCOMP_DEADLINE_EXCEEDED : MCOMP_UNKNOWN, .message = message});
 }
 

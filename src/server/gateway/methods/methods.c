@@ -45,9 +45,8 @@ static const struct method methods[] = {
     GRID(AppendLog, append_log, 0),
     GRID(ReadLog, read_log, METHOD_READ_ONLY),
 
-    // GRID(Transact, transact, 0),
-
-    // GRID(Batch, batch, 0),
+    GRID(Transact, transact, 0),
+    GRID(Batch, batch, 0),
 
     {"/grpc.health.v1.Health/Check", &grpc__health__v1__health_check_request__descriptor, handle_health_check, HEALTH},
     {"/grpc.health.v1.Health/Watch", &grpc__health__v1__health_check_request__descriptor, handle_health_watch, HEALTH | METHOD_NO_DEFAULT_DEADLINE},
