@@ -2,6 +2,7 @@
 /** mcompd: options, signals, order of start and end. */
 #include <signal.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/log.h"
 #include "base/signals.h"
@@ -206,6 +207,10 @@ int main(int argc, char **argv)
         code = DAEMON_EXIT_FAILED;
     else
         code = serve_node(&config, node, &given, &own, metrics_port);
+    if (gateway_has_busy_workers()) {
+        fflush(NULL);
+        _exit(code); /* skips OpenSSL's exit handler */
+    }
     config_free(&config);
     return code;
 }

@@ -1,19 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/gateway/blocking.h"
 
-#include "base/clock.h"
 #include "base/lock_guard.h"
-
-#define IDLE_NS UINT64_C(60000000000) /* after this time without work, all threads but one exit */
 
 /* ---- worker threads ---- */
 
 /** Returns the next task, or NULL if the thread should exit. */
 static struct blocking_task *await_task_locked(struct blocking_pool *pool)
 {
-    bool has_time = true;
-    while (!pool->is_stopped && TAILQ_EMPTY(&pool->ready) && (has_time || pool->threads == 1))
-        has_time = clock_cond_wait(&pool->has_work, &pool->lock, clock_mono_ns() + IDLE_NS);
+    while (!pool->is_stopped && TAILQ_EMPTY(&pool->ready))
+        pthread_cond_wait(&pool->has_work, &pool->lock);
     return pool->is_stopped ? NULL : TAILQ_FIRST(&pool->ready);
 }
 
@@ -33,18 +29,15 @@ static void *run_worker(void *arg)
         if (!pool->is_stopped)
             ev_async_send(pool->loop, &pool->finished_signal);
     }
-    pool->threads--;
     return NULL;
 }
 
-static enum mcomp_status start_thread_locked(struct blocking_pool *pool, struct err *err)
+static enum mcomp_status start_thread(struct blocking_pool *pool, struct err *err)
 {
-    pthread_t thread;
-    int failure = pthread_create(&thread, NULL, run_worker, pool);
+    int failure = pthread_create(&pool->threads[pool->thread_count], NULL, run_worker, pool);
     if (failure)
         return err_thread(err, failure, "cannot start a worker thread of the gateway");
-    pthread_detach(thread);
-    pool->threads++;
+    pool->thread_count++;
     return MCOMP_OK;
 }
 
@@ -89,11 +82,13 @@ static void start_task(struct blocking_pool *pool, struct blocking_task *task)
     blocking_withdraw(pool, task);
     task->group->running[task->speed]++;
     pool->running[task->speed]++;
-    LOCK_GUARD(&pool->lock);
+    pthread_mutex_lock(&pool->lock);
     TAILQ_INSERT_TAIL(&pool->ready, task, link);
-    if (++pool->busy > pool->threads && !pool->is_stopped)
-        (void)start_thread_locked(pool, NULL); /* if that fails, the task waits for one of the existing threads */
+    bool needs_thread = ++pool->busy > pool->thread_count && !pool->is_stopped;
+    pthread_mutex_unlock(&pool->lock);
     pthread_cond_signal(&pool->has_work);
+    if (needs_thread)
+        (void)start_thread(pool, NULL); /* if that fails, the task waits for one of the existing threads */
 }
 
 static void start_tasks(struct blocking_pool *pool)
@@ -106,15 +101,9 @@ static void start_tasks(struct blocking_pool *pool)
     }
 }
 
-static enum mcomp_status ensure_thread(struct blocking_pool *pool, struct err *err)
-{
-    LOCK_GUARD(&pool->lock);
-    return pool->threads > 0 || pool->is_stopped ? MCOMP_OK : start_thread_locked(pool, err);
-}
-
 enum mcomp_status blocking_submit(struct blocking_pool *pool, struct blocking_group *group, struct blocking_task *task, struct err *err)
 {
-    enum mcomp_status status = ensure_thread(pool, err);
+    enum mcomp_status status = pool->thread_count > 0 || pool->is_stopped ? MCOMP_OK : start_thread(pool, err);
     if (status != MCOMP_OK)
         return status;
     task->group = group;
@@ -162,7 +151,7 @@ void blocking_pool_init(struct blocking_pool *pool, struct ev_loop *loop)
     TAILQ_INIT(&pool->ready);
     TAILQ_INIT(&pool->finished);
     pthread_mutex_init(&pool->lock, NULL);
-    clock_cond_init(&pool->has_work);
+    pthread_cond_init(&pool->has_work, NULL);
     ev_async_init(&pool->finished_signal, on_finished);
     pool->finished_signal.data = pool;
     ev_async_start(loop, &pool->finished_signal);
@@ -170,9 +159,17 @@ void blocking_pool_init(struct blocking_pool *pool, struct ev_loop *loop)
 
 bool blocking_pool_stop(struct blocking_pool *pool)
 {
-    LOCK_GUARD(&pool->lock);
+    pthread_mutex_lock(&pool->lock);
     pool->is_stopped = true;
+    bool is_idle = pool->busy == 0;
+    pthread_mutex_unlock(&pool->lock);
     pthread_cond_broadcast(&pool->has_work);
     ev_async_stop(pool->loop, &pool->finished_signal);
-    return pool->busy == 0;
+    for (unsigned i = 0; i < pool->thread_count; i++) {
+        if (is_idle)
+            pthread_join(pool->threads[i], NULL);
+        else
+            pthread_detach(pool->threads[i]);
+    }
+    return is_idle;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The worker threads on which the gateway makes blocking calls. Threads start on demand, and exit when idle. For the gateway's thread only. */
+/** The worker threads on which the gateway makes blocking calls. They start on demand. For the gateway's thread only. */
 #ifndef SERVER_GATEWAY_BLOCKING_H
 #define SERVER_GATEWAY_BLOCKING_H
 
@@ -34,24 +34,26 @@ struct blocking_group {
     TAILQ_ENTRY(blocking_group) link;
 };
 
-/** Must stay allocated until the process exits, since its threads are never joined. */
 struct blocking_pool {
     struct ev_loop *loop;
     ev_async finished_signal;
     TAILQ_HEAD(, blocking_group) groups; /* those with waiting tasks */
     unsigned running[BLOCKING_SPEEDS];
+    pthread_t threads[BLOCKING_THREADS_MAX];
+    unsigned thread_count;
 
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t has_work;
     struct blocking_tasks ready, finished;
-    unsigned threads, busy; /* busy: tasks that are ready or being worked on */
+    unsigned busy; /* tasks that are ready or being worked on */
     bool is_stopped;
 };
 
 void blocking_pool_init(struct blocking_pool *pool, struct ev_loop *loop);
 
-/** Starts no further work, and calls no further `done` function. Returns true if no thread is working any more. */
-bool blocking_pool_stop(struct blocking_pool *pool);
+/** Starts no further work, and calls no further `done` function. Never waits for a task. Returns false if one is still running; the pool
+ *  must then stay allocated until the process exits. */
+MUST_CHECK bool blocking_pool_stop(struct blocking_pool *pool);
 
 void blocking_group_init(struct blocking_group *group);
 

@@ -14,7 +14,7 @@
 #define DEFAULT_TIMEOUT_MS 10000u
 #define REPLY_MARGIN_MS_MAX 100u
 
-/* Worker threads may use the dispatcher until the process exits. This keeps it reachable for leak checkers. */
+/* Calls that wait for a timer or a worker thread at shutdown never finish. This keeps their memory reachable for leak checkers. */
 static struct dispatcher *destroyed_dispatcher __attribute__((used));
 
 /* ---- starting a call ---- */
@@ -74,14 +74,8 @@ static void run_handler(struct rpc *rpc, const struct grpc_request *request)
     const ProtobufCAllocator allocator = {.alloc = allocate_in_call, .allocator_data = rpc};
     ProtobufCMessage *message;
     struct err err;
-    uint8_t *data = rpc_alloc_buffer(rpc, request->bytes);
-    if (!data) {
-        rpc_fail_no_memory(rpc);
-        return;
-    }
-    if (request->bytes)
-        memcpy(data, request->message, request->bytes);
-    if (decode_request(&message, rpc->method->request, data, request->bytes, &allocator, &err) != MCOMP_OK)
+    rpc->encoded_request = grpc_stream_take_message(rpc->stream);
+    if (decode_request(&message, rpc->method->request, rpc->encoded_request, request->bytes, &allocator, &err) != MCOMP_OK)
         rpc_fail(rpc, err.code, "%s", err.text);
     else if (attach_caller(rpc, request->caller))
         rpc->method->handler(rpc, message);
@@ -202,12 +196,11 @@ void dispatcher_fail_calls(struct dispatcher *dispatcher)
     rpc_interrupt_all(&dispatcher->calls, true);
 }
 
-void dispatcher_destroy(struct dispatcher *dispatcher)
+bool dispatcher_destroy(struct dispatcher *dispatcher)
 {
-    if (!dispatcher)
-        return;
-    (void)blocking_pool_stop(&dispatcher->pool);
+    bool is_idle = blocking_pool_stop(&dispatcher->pool);
     user_clients_close(&dispatcher->clients);
     ev_idle_stop(dispatcher->loop, &dispatcher->wake);
     destroyed_dispatcher = dispatcher;
+    return is_idle;
 }

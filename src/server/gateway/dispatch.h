@@ -24,8 +24,8 @@ void dispatcher_begin_shutdown(struct dispatcher *dispatcher);
 /** Finishes all streams. Operations that are in flight may still be applied, so a write gets the status UNKNOWN. */
 void dispatcher_fail_calls(struct dispatcher *dispatcher);
 
-/** Closes the clients, after dispatcher_fail_calls(). The loop must not run afterwards. Never waits for a worker thread: whatever one still uses stays
- *  allocated until the process exits. */
-void dispatcher_destroy(struct dispatcher *dispatcher);
+/** Closes the clients, after dispatcher_fail_calls(). The loop must not run afterwards. Never waits for a worker thread, and returns false if one is
+ *  still working. Whatever unfinished calls use stays allocated until the process exits. */
+MUST_CHECK bool dispatcher_destroy(struct dispatcher *dispatcher);
 
 #endif

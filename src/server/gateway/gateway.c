@@ -53,6 +53,7 @@ static struct {
     struct dispatcher *dispatcher; /* These two are created for the first connection. */
     struct http2_server *http2;
     uint32_t rights_version;
+    bool has_busy_workers;
     ev_timer stop_timer;
     struct http2_stats stats;
 } gateway = {.lock = PTHREAD_MUTEX_INITIALIZER, .inbox = STAILQ_HEAD_INITIALIZER(gateway.inbox)};
@@ -147,7 +148,7 @@ static void *gateway_main(void *arg UNUSED)
         http2_server_free(gateway.http2);
     }
     if (gateway.dispatcher)
-        dispatcher_destroy(gateway.dispatcher);
+        gateway.has_busy_workers = !dispatcher_destroy(gateway.dispatcher);
     LOCK_GUARD(&gateway.lock);
     if (gateway.stopped)
         gateway.stopped(gateway.stopped_arg);
@@ -264,6 +265,11 @@ void gateway_stop(void)
     if (gateway.is_joinable)
         pthread_join(gateway.thread, NULL);
     gateway.is_joinable = false;
+}
+
+bool gateway_has_busy_workers(void)
+{
+    return gateway.has_busy_workers;
 }
 
 const struct http2_stats *gateway_stats(void)

@@ -39,6 +39,10 @@ MUST_CHECK bool gateway_begin_stop(void (*done)(void *arg), void *arg);
 /** Fails the remaining calls, and waits for the thread to exit. `done` is not called after this returns. May be called again. */
 void gateway_stop(void);
 
+/** Returns true if gateway_stop() has left worker threads in blocking calls. They use the configuration and OpenSSL, so the process must then exit without
+ *  freeing these. */
+bool gateway_has_busy_workers(void);
+
 /** Returns the counters of the transport. Thread-safe. */
 const struct http2_stats *gateway_stats(void);
 

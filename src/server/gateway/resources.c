@@ -19,7 +19,7 @@
 #define CACHED_MAX 1024u /* resources of each user, besides those that calls are using */
 #define BUCKETS 1024u
 /* A lookup that times out gives up its thread, and is repeated as a slow task with twice the time. So a dead node cannot hold up other names for long. */
-#define FIRST_TIMEOUT_MS 250u
+#define FIRST_TIMEOUT_MS 500u
 #define TIMEOUT_MS_MAX 4000u
 #define GROWTH_TIMEOUT_MS 10000u
 #define PAUSE_MS_MAX 100u
@@ -62,6 +62,7 @@ struct lookup {
     bool create;
     uint32_t timeout_ms;
     uint64_t start_ns;
+    bool has_timed_out, keeps_stale;
     enum mcomp_status status;
     struct mcomp_error error;
 };
@@ -179,10 +180,15 @@ static void run_lookup(struct blocking_task *task)
     if (lookup->stale) {
         lookup->status = mcomp_dict_refresh(structure_of(&lookup->stale->resource), GROWTH_TIMEOUT_MS, &lookup->error);
         lookup->found = lookup->status == MCOMP_OK ? lookup->stale : NULL;
-        if (lookup->status != MCOMP_NOT_FOUND && lookup->status != MCOMP_FAILED_PRECONDITION) /* the latter if a cache has replaced a dictionary */
-            return;
+        /* FAILED_PRECONDITION means that a cache has replaced a dictionary, or the reverse. */
+        lookup->keeps_stale = lookup->status != MCOMP_NOT_FOUND && lookup->status != MCOMP_FAILED_PRECONDITION;
     }
-    lookup->status = open_handle(lookup);
+    if (!lookup->keeps_stale)
+        lookup->status = open_handle(lookup);
+    /* After a timeout, libmcomp returns the status of whatever was in its way. */
+    lookup->has_timed_out = lookup->status != MCOMP_OK && lookup->status != MCOMP_NOT_FOUND && !lookup->keeps_stale &&
+                            clock_mono_ns() - lookup->start_ns >= lookup->timeout_ms * NS_PER_MS / 2;
+    lookup->has_timed_out |= lookup->status == MCOMP_DEADLINE_EXCEEDED;
 }
 
 /* ---- handles and entries ---- */
@@ -345,7 +351,7 @@ static bool start_lookup(struct entry *entry)
     if (!lookup)
         return false;
     struct handle *stale = entry->kind != RESOURCE_REGION ? entry->handle : NULL;
-    bool is_slow = entry->timeout.code != MCOMP_OK || stale;
+    bool is_slow = entry->timeout.code != MCOMP_OK;
     *lookup = (struct lookup){.task = {.work = run_lookup, .done = on_lookup_done, .speed = is_slow ? BLOCKING_SLOW : BLOCKING_QUICK}, .entry = entry,
                               .grid = cache->client->grid, .stale = retain_handle(stale), .timeout_ms = entry->timeout_ms};
     lookup->create = TAILQ_FIRST(&entry->waiters)->create;
@@ -374,17 +380,12 @@ static void advance_entry(struct entry *entry)
         free_entry(entry);
 }
 
-static bool has_timed_out(const struct lookup *lookup)
-{
-    return lookup->status == MCOMP_DEADLINE_EXCEEDED || lookup->status == MCOMP_UNAVAILABLE;
-}
-
 /** Returns true if the lookup has the answer for this call. */
 static bool answers_waiter(const struct lookup *lookup, const struct waiter *waiter)
 {
     if (lookup->found)
         return true;
-    if (has_timed_out(lookup) || waiter->since_ns > lookup->start_ns)
+    if (lookup->has_timed_out || waiter->since_ns > lookup->start_ns)
         return false;
     if (lookup->status == MCOMP_NOT_FOUND && !waiter->create)
         return true;
@@ -405,7 +406,7 @@ static void answer_waiter(const struct lookup *lookup, struct waiter *waiter)
 
 static void record_result(struct entry *entry, struct lookup *lookup)
 {
-    if (has_timed_out(lookup)) {
+    if (lookup->has_timed_out) {
         err_set(&entry->timeout, lookup->status, "%s", lookup->error.text);
         entry->timeout_ms = entry->timeout_ms < TIMEOUT_MS_MAX ? 2 * entry->timeout_ms : TIMEOUT_MS_MAX;
         return;
@@ -414,7 +415,8 @@ static void record_result(struct entry *entry, struct lookup *lookup)
     entry->timeout_ms = FIRST_TIMEOUT_MS;
     if (lookup->found)
         retain_handle(lookup->found)->lookup_ns = lookup->start_ns;
-    set_handle(entry, lookup->found);
+    if (!lookup->keeps_stale)
+        set_handle(entry, lookup->found);
 }
 
 static void on_lookup_done(struct blocking_task *task)
@@ -544,6 +546,11 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
     uint32_t pause_ms = refusals <= 3 ? 0 : refusals <= 10 ? 1u << (refusals - 4) : PAUSE_MS_MAX;
     if (rpc_time_left_ms(rpc) <= pause_ms + 1) {
         rpc_fail(rpc, MCOMP_DEADLINE_EXCEEDED, "the %s %s was growing or moving until the deadline: try again", kind_names[resource->kind], resource->name);
+        return;
+    }
+    struct entry *entry = get_entry(rpc, resource->kind, resource->name);
+    if (entry && entry->handle && &entry->handle->resource != resource) {
+        deliver(rpc, entry->handle, refusals - 1, ready, arg);
         return;
     }
     struct waiter *waiter = create_waiter(rpc, resource->kind, resource->name, create, ready, arg);

@@ -221,6 +221,7 @@ static void free_call(struct rpc *rpc)
         next = block->next;
         free(block);
     }
+    free(rpc->encoded_request);
     LIST_REMOVE(rpc, link);
     rpc->root->credit_bytes += rpc->charged_bytes;
     if (rpc->client && !rpc->parent)

@@ -45,6 +45,7 @@ struct rpc {
     atomic_bool is_interrupted;
 
     /* Memory. */
+    uint8_t *encoded_request;     /* owned; the bytes fields of the request point into it */
     uint8_t *free_at;             /* in `first_block`, or in one of `blocks` */
     size_t free_bytes, charged_bytes;
     size_t credit_bytes;          /* of a root: charged to the stream, and since freed by nested calls */

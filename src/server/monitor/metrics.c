@@ -14,6 +14,8 @@
 #include "base/log.h"
 #include "net/daemon/relay.h"
 #include "server/conn/connected_users.h"
+#include "server/gateway/call_counts.h"
+#include "server/gateway/gateway.h"
 #include "server/join/membership.h"
 #include "server/monitor/snapshot_status.h"
 #include "server/request/lock_service.h"
@@ -321,6 +323,24 @@ static void put_standby(FILE *out, const struct metrics *metrics)
     put_figures(out, &replayed, 1);
 }
 
+static void put_call_count(void *out, const char *method, enum mcomp_status status, uint64_t count)
+{
+    fprintf(out, "mcomp_grpc_calls_total{method=\"%s\",status=\"%s\"} %" PRIu64 "\n", method, status_name(status), count);
+}
+
+static void put_gateway(FILE *out)
+{
+    const struct http2_stats *stats = gateway_stats();
+    const struct figure figures[] = {
+        {"mcomp_grpc_connections", "gauge", "gRPC connections open now.", stat_get(&stats->connections)},
+        {"mcomp_grpc_connections_refused_total", "counter", "gRPC connections refused.", stat_get(&stats->refused)},
+        {"mcomp_grpc_buffered_bytes", "gauge", "Memory that gRPC calls and connections hold now.", stat_get(&stats->buffer_bytes)},
+    };
+    put_figures(out, figures, sizeof figures / sizeof *figures);
+    fputs("# HELP mcomp_grpc_calls_total gRPC calls finished, by method and status.\n# TYPE mcomp_grpc_calls_total counter\n", out);
+    call_counts_visit(put_call_count, out);
+}
+
 /** The whole answer, to be freed with free(). NULL: no memory. */
 static char *make_text(struct metrics *metrics, size_t *bytes)
 {
@@ -339,6 +359,8 @@ static char *make_text(struct metrics *metrics, size_t *bytes)
         else
             put_standby(out, metrics);
         pthread_rwlock_unlock(&metrics->serving);
+        if (gateway_is_enabled())
+            put_gateway(out);
         pthread_mutex_lock(&metrics->lock);
         if (metrics->snapshots)
             put_snapshots(out, metrics->config, metrics->snapshots);

@@ -143,6 +143,14 @@ void grpc_stream_set_state(struct grpc_stream *stream, void *state)
     stream->service_state = state;
 }
 
+uint8_t *grpc_stream_take_message(struct grpc_stream *stream)
+{
+    uint8_t *message = stream->message;
+    stream->charged += stream->message_bytes;
+    stream->message = NULL;
+    return message;
+}
+
 bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes)
 {
     if (!stream_claim_memory(stream, bytes))

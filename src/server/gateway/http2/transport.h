@@ -43,6 +43,10 @@ struct grpc_service {
 
 void grpc_stream_set_state(struct grpc_stream *stream, void *state);
 
+/** Takes ownership of the request's message, during the callback `start`. The caller frees it with free(). It counts against the user's share until the stream
+ *  is finished. */
+MUST_CHECK uint8_t *grpc_stream_take_message(struct grpc_stream *stream);
+
 /** Counts memory against the share of the stream's user, until the stream is finished. Returns false if the share is used up. */
 MUST_CHECK bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes);
 
