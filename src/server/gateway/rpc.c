@@ -84,6 +84,14 @@ uint32_t rpc_time_left_ms(const struct rpc *rpc)
     return left_ms < MCOMP_NO_TIMEOUT ? (uint32_t)left_ms : MCOMP_NO_TIMEOUT - 1;
 }
 
+bool rpc_admit_long_poll(struct rpc *rpc, int32_t wait_ms)
+{
+    if (wait_ms == 0 || !rpc->root->stream || grpc_stream_has_headroom(rpc->root->stream))
+        return true;
+    rpc_fail(rpc, MCOMP_RESOURCE_EXHAUSTED, "the gateway has no memory for more calls with wait_ms: call again later, or raise server.max_buffers");
+    return false;
+}
+
 uint32_t rpc_start_long_poll(struct rpc *rpc, uint32_t wait_ms)
 {
     wait_ms = wait_ms < RPC_LONG_POLL_MS_MAX ? wait_ms : RPC_LONG_POLL_MS_MAX;

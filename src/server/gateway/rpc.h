@@ -46,6 +46,10 @@ bool rpc_is_shutting_down(const struct rpc *rpc);
 /** Returns the time until the deadline, at least 1, or MCOMP_NO_TIMEOUT. Pass it to libmcomp. Worker threads may call this. */
 uint32_t rpc_time_left_ms(const struct rpc *rpc);
 
+/** Returns true if the call may wait for `wait_ms`, and otherwise fails it. Waiting calls must leave memory for the calls that they wait for, and for
+ *  renewals. Call it before rpc_start_long_poll(). */
+MUST_CHECK bool rpc_admit_long_poll(struct rpc *rpc, int32_t wait_ms);
+
 /** Makes the call a long poll, and returns how long it may wait: at most `wait_ms` and RPC_LONG_POLL_MS_MAX, and not until the deadline. If the caller has
  *  set no deadline, the default one is extended by that time. Call it once, before rpc_time_left_ms(). */
 uint32_t rpc_start_long_poll(struct rpc *rpc, uint32_t wait_ms);

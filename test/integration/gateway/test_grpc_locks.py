@@ -205,7 +205,7 @@ class Methods(GatewayCase):
         self.assertFalse(self.a.RenewLock(lock_token=forged).renewed)
         self.a.ReleaseLock(lock_token=forged)
         self.assertTrue(self.is_renewed(holder))
-        self.assert_refused(Status.OUT_OF_RANGE, "", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
+        self.assert_refused(Status.OUT_OF_RANGE, "0xfffffffffffffff8", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
         self.assert_refused(Status.INVALID_ARGUMENT, "not valid", self.a.RenewLock, lock_token=forge_token(address, 0))
 
     def test_bad_requests(self):
@@ -249,6 +249,15 @@ class Restarts(GatewayCase):
             client.ReleaseLock(lock_token=grant.lock_token)
             self.assertEqual(client.WatchLock(lock=lock).holder_count, 0)
 
+    def test_restore_takes_the_lock_away(self):
+        with Grid(snapd=True) as grid, Client(grid) as client:
+            grant = client.AcquireLock(lock="leader")
+            grid.mcomp("snapshot", "now")
+            grid.mcomp("snapshot", "restore", "--yes", "newest")
+            self.assertFalse(client.RenewLock(lock_token=grant.lock_token).renewed)
+            later = wait_until(lambda: client.AcquireLock(lock="leader", wait_ms=LONG_MS).fencing_token)
+            self.assertGreater(later, grant.fencing_token)
+
     def test_shutdown_ends_long_polls(self):
         with Grid(nodes=2) as grid:
             self.check_shutdown(grid)
@@ -266,6 +275,24 @@ class Restarts(GatewayCase):
             self.assertFalse(waiter.result().acquired)
             self.assertEqual(holder_names(watch.result()), ["ana"])
             self.assertEqual(staying.WatchLock(lock=lock).waiter_count, 0)
+
+
+class Limits(GatewayCase):
+    def test_waiting_calls_leave_memory_for_the_release(self):
+        with Grid(server='max_buffers = "64MiB"') as grid, Client(grid) as holder, contextlib.ExitStack() as stack:
+            token = holder.AcquireLock(lock="busy").lock_token
+            calls = []
+
+            def add_waiters():
+                client = stack.enter_context(Client(grid))
+                calls.extend(client.start("AcquireLock", lock="busy", wait_ms=LONG_MS) for _ in range(500))
+                holder.RenewLock(lock_token=token)
+                return [call.exception() for call in calls if call.done() and call.exception()]
+
+            refusal = wait_until(add_waiters, what="a refusal")[0]
+            self.assertEqual((refusal.code(), is_not_applied(refusal)), (Status.RESOURCE_EXHAUSTED, True))
+            holder.ReleaseLock(lock_token=token)
+            wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), what="the next holder")
 
 
 class Rights(GatewayCase):

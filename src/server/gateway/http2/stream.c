@@ -159,6 +159,11 @@ bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes)
     return true;
 }
 
+bool grpc_stream_has_headroom(const struct grpc_stream *stream)
+{
+    return share_has_space(stream->connection, stream->connection->server->options.max_buffers / 4);
+}
+
 bool grpc_stream_reserve(struct grpc_stream *stream, size_t bytes)
 {
     size_t available = stream->reserved + (STAILQ_EMPTY(&stream->output) ? INITIAL_RESERVATION : 0);

@@ -50,6 +50,9 @@ MUST_CHECK uint8_t *grpc_stream_take_message(struct grpc_stream *stream);
 /** Counts memory against the share of the stream's user, until the stream is finished. Returns false if the share is used up. */
 MUST_CHECK bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes);
 
+/** Returns true if the stream's user could still get a quarter of the gateway's memory. */
+bool grpc_stream_has_headroom(const struct grpc_stream *stream);
+
 /** Reserves memory for the next response, so that grpc_stream_send() cannot lack it. Each stream has a reservation of 1 KiB from the start. */
 MUST_CHECK bool grpc_stream_reserve(struct grpc_stream *stream, size_t bytes);
 

@@ -185,6 +185,8 @@ void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
         rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "holder contains a NUL character: remove it");
         return;
     }
+    if (!rpc_admit_long_poll(rpc, request->wait_ms))
+        return;
     struct acquisition *acquisition = rpc_alloc(rpc, sizeof *acquisition);
     if (!acquisition) {
         rpc_fail_no_memory(rpc);

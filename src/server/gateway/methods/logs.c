@@ -178,6 +178,8 @@ static void interrupt_wait(void *arg)
 void handle_read_log(struct rpc *rpc, const ProtobufCMessage *message)
 {
     const Mcomp__Api__V1__ReadLogRequest *request = (const void *)message;
+    if (!rpc_admit_long_poll(rpc, request->wait_ms))
+        return;
     struct read_call *call = rpc_alloc(rpc, sizeof *call);
     if (!call) {
         rpc_fail_no_memory(rpc);

@@ -278,6 +278,8 @@ void handle_take_job(struct rpc *rpc, const ProtobufCMessage *message)
             return;
         }
     }
+    if (!rpc_admit_long_poll(rpc, request->wait_ms))
+        return;
     struct take_call *call = rpc_alloc(rpc, sizeof *call + count * sizeof *call->sources);
     if (!call || !rpc_defer(rpc, free_call, call)) {
         rpc_fail_no_memory(rpc);

@@ -131,6 +131,8 @@ static void on_interrupt(void *arg)
 void handle_watch_lock(struct rpc *rpc, const ProtobufCMessage *message)
 {
     const Mcomp__Api__V1__WatchLockRequest *request = (const Mcomp__Api__V1__WatchLockRequest *)message;
+    if (!rpc_admit_long_poll(rpc, request->wait_ms))
+        return;
     struct watch *watch = rpc_alloc(rpc, sizeof *watch);
     if (!watch) {
         rpc_fail_no_memory(rpc);
