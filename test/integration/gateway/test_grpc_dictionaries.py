@@ -230,8 +230,18 @@ class Dictionaries(SharedGridCase):
 
     def test_many_calls_may_return_values_at_once(self):
         """Each must reserve memory for a value of 1 MiB, and the gateway has memory for far fewer."""
-        calls = [self.client.start("Put", dictionary="swap", key="k", value=api.Value(integer=number), return_previous=True) for number in range(1, 151)]
-        seen = [call.result().previous.integer for call in calls] + [self.client.Get(dictionary="swap", key="k").entry.value.integer]
+        names = {"dictionary": "swap", "key": "k"}
+        for client in self.clients:
+            client.Put(value=api.Value(integer=0), **names)
+        node = parts_of(self.grid, "swap")[0].address // self.grid.segment_size
+        client = self.clients[1 - node]
+        self.grid.servers[node].kill(signal.SIGSTOP)
+        try:
+            calls = [client.start("Put", value=api.Value(integer=number), return_previous=True, **names) for number in range(1, 151)]
+            self.assert_refused(Status.INVALID_ARGUMENT, "no key", client.Get)  # Now the gateway has started the earlier calls.
+        finally:
+            self.grid.servers[node].kill(signal.SIGCONT)
+        seen = [call.result().previous.integer for call in calls] + [client.Get(**names).entry.value.integer]
         self.assertEqual(sorted(seen), list(range(151)))
 
     def test_a_key_expires(self):
