@@ -9,10 +9,12 @@
 #include "base/log.h"
 #include "base/signals.h"
 #include "net/daemon/rights.h"
+#include "server/gateway/blocking.h"
 #include "server/gateway/dispatch.h"
 
 #define BUFFERS_DIVISOR 4u
 #define BUFFERS_MIN (16u << 20)
+#define SPARE_CLIENTS 8u /* for administrators, and for clients that a reload has replaced */
 #define STOP_TIMEOUT_S 2.
 #define INBOX_BYTES_MAX (64u << 20) /* bounds the connections that wait for a busy gateway */
 #define ARRIVAL_BYTES 16384u        /* what each of them counts, besides its input */
@@ -185,7 +187,9 @@ void gateway_open(void)
 
 uint32_t gateway_descriptors_max(const struct config *config)
 {
-    return config->server.grpc ? config->server.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS : 0;
+    /* A per-user client has a queue for the loop and one for each worker thread, and each of them connects to each node. */
+    uint32_t clients = (uint32_t)config->users + SPARE_CLIENTS, per_client = 4 + (1 + BLOCKING_GROUP_THREADS_MAX) * config_listed_nodes(config);
+    return config->server.grpc ? config->server.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS + clients * per_client : 0;
 }
 
 bool gateway_is_enabled(void)
