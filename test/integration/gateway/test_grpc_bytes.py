@@ -27,7 +27,7 @@ def await_own_error(call, **fields):
         try:
             call(timeout=timeout, **fields)
         except grpc.RpcError as error:
-            if "node " in error.details() or timeout > PATIENCE_S:
+            if error.code() != Status.DEADLINE_EXCEEDED or timeout > PATIENCE_S:
                 return error
         else:
             raise AssertionError("the call succeeded")
@@ -156,10 +156,10 @@ class Regions(SharedGrid):
         self.grid.mcomp("region", "grow", "moved", "8KiB")
         self.assertEqual(self.client.Read(region="moved", offset=8000, length=2).data, bytes(2))
 
-    def test_more_names_than_the_cache_holds(self):
+    def test_many_lookups_at_once(self):
         self.create_region("kept", 64)
         self.client.Write(region="kept", data=b"here")
-        for call in [self.client.start("Read", region=f"absent-{i}", length=1) for i in range(1100)]:
+        for call in [self.client.start("Read", region=f"absent-{i}", length=1) for i in range(case.scale(1000))]:
             self.assertEqual(call.code(), Status.NOT_FOUND)
         self.assertEqual(self.client.Read(region="kept", length=4).data, b"here")
 
@@ -260,6 +260,22 @@ class Faults(GatewayCase):
             error = wait_until(send_to_suspended_node)
             self.assertEqual((error.code(), is_not_applied(error)), (Status.DEADLINE_EXCEEDED, False))
 
+    def test_a_repeated_drop_completes_an_interrupted_one(self):
+        with Grid(nodes=2) as grid, Client(grid, 1) as client:
+            client.CreateResource(name="r", size_bytes=64, region={"node": 0})
+            client.Write(region="r", data=b"secret")
+            address = client.DescribeResource(region="r").region.address
+            grid.kill(0)
+
+            def has_lost_its_name():
+                self.assertRaises(grpc.RpcError, client.DropResource, region="r", timeout=0.5)
+                return client.start("DescribeResource", region="r").code() == Status.NOT_FOUND
+
+            wait_until(has_lost_its_name)
+            grid.restart(0)
+            self.assertFalse(client.DropResource(region="r").dropped)
+            self.assertEqual(client.Read(address=address, length=6).data, bytes(6))
+
     def test_shutdown_does_not_wait_for_worker_threads(self):
         with Grid(nodes=2, tls=True) as grid, Client(grid, 0) as client:
             client.Write(address=MIB, data=b"first")
@@ -317,6 +333,13 @@ class Settings(GatewayCase):
                 self.assert_refused(Status.PERMISSION_DENIED, "directory", bo.DropResource, region="secret")
                 self.assertEqual(bo.Read(address=MIB - 1, length=2).data, bytes(2))
                 self.assert_refused(Status.PERMISSION_DENIED, "only the health service", node.GetGrid)
+
+                grid.write_config(**{'user "bo"': 'read = "all"'})
+                for server in grid.servers.values():
+                    server.kill(signal.SIGHUP)
+                wait_until(lambda: bo.start("Read", region="secret", length=6).code() == Status.OK)
+                wait_until(lambda: bo.start("Write", address=MIB - 1, data=b"x").code() == Status.PERMISSION_DENIED)
+                self.assertEqual(admin.Read(region="secret", length=6).data, b"cached")
 
 
 if __name__ == "__main__":

@@ -6,8 +6,8 @@
 
 #include "api.pb-c.h"
 #include "client/handle.h"
+#include "client/regions/directory_access.h"
 #include "client/structures/open.h"
-#include "core/regions/format.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/resources.h"
 
@@ -298,6 +298,26 @@ void handle_describe_resource(struct rpc *rpc, const ProtobufCMessage *message)
 
 /* ---- DropResource ---- */
 
+/** Completes an earlier drop of this name that was interrupted. Until then, other gateways may go on using the resource that they have cached.
+ *  Returns NOT_FOUND on success, as the name did not exist. */
+static enum mcomp_status complete_earlier_drop(struct operation_state *state)
+{
+    const struct region_call call = {.grid = rpc_grid(state->rpc), .timeout_ms = rpc_time_left_ms(state->rpc), .error = &state->error};
+    struct region_directory directory;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = region_load_directory(&call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    for (size_t i = 0; i < directory.count && status == MCOMP_OK; i++) {
+        const struct mcomp_region_info *info = &directory.entries[i].info;
+        const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
+        if (directory.entries[i].state == REGION_DROPPED && strcmp(name, state->region_name) == 0)
+            status = region_clear_dropped(&call, &directory, info->id);
+    }
+    region_directory_free(&directory);
+    return status == MCOMP_OK ? MCOMP_NOT_FOUND : status;
+}
+
 static void drop_resource(void *arg)
 {
     struct operation_state *state = arg;
@@ -305,7 +325,9 @@ static void drop_resource(void *arg)
     if (state->status != MCOMP_OK && state->status != MCOMP_NOT_FOUND) /* without its first part, a dictionary may still have others */
         return;
     state->status = mcomp_region_drop(rpc_grid(state->rpc), state->region_name, rpc_time_left_ms(state->rpc), &state->error);
-    if (state->status != MCOMP_OK && state->status != MCOMP_NOT_FOUND)
+    if (state->status == MCOMP_NOT_FOUND)
+        state->status = complete_earlier_drop(state);
+    else if (state->status != MCOMP_OK)
         state->outcome = find_outcome(state);
 }
 
