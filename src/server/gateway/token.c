@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A token is the unpadded base64url encoding of: the kind, the length of the name as a varint, the name, the numbers as varints, and the CRC-32C of all that. */
+/** A token is the unpadded base64url encoding of: the kind, the length of the name, the name, the numbers, and the CRC-32C of all that.
+ *  The length and the numbers are varints. */
 #include "server/gateway/token.h"
 
 #include <string.h>

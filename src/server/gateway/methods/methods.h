@@ -47,7 +47,7 @@ rpc_handler handle_append_log, handle_read_log;
 /* transact.c, batch.c */
 rpc_handler handle_transact, handle_batch;
 
-/* acquire_lock.c, held_lock.c, watch_lock.c */
+/* locks/ */
 rpc_handler handle_acquire_lock, handle_renew_lock, handle_release_lock, handle_watch_lock;
 
 /* manage_resources.c */

@@ -11,7 +11,7 @@
 #include "mcomp.pb-c.h"
 #include "server/gateway/methods/changes.h"
 #include "server/gateway/methods/job_change.h"
-#include "server/gateway/methods/lock_token.h"
+#include "server/gateway/methods/locks/lock_token.h"
 #include "server/gateway/methods/ranges.h"
 
 #define STRUCTURE_OPERATIONS_MAX 99u /* the idempotency record takes the last of libmcomp's 100 steps */

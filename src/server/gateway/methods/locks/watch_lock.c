@@ -8,7 +8,7 @@
 #include "base/text.h"
 #include "client/queue.h"
 #include "client/submit.h"
-#include "server/gateway/methods/lock_call.h"
+#include "server/gateway/methods/locks/lock_call.h"
 #include "server/gateway/methods/methods.h"
 
 /* A waiting Holders request cannot be withdrawn, and a cancelled call lasts until it has been answered. So a long poll consists of short waits. */
@@ -75,7 +75,7 @@ static bool fill_response(struct watch *watch, const Mcomp__V1__HoldersResult *r
     response->waiter_count = (int32_t)result->waiting;
     response->shared = response->holder_count && (result->value & LOCKMGR_EXCLUSIVE) != LOCKMGR_EXCLUSIVE;
     response->n_holders = result->n_holders;
-    if (result->n_holders && !(response->holders = rpc_alloc(watch->rpc, result->n_holders * sizeof *response->holders)))
+    if (result->n_holders && !(response->holders = rpc_alloc(watch->rpc, result->n_holders * sizeof(Mcomp__Api__V1__LockHolder *))))
         return false;
     for (size_t i = 0; i < result->n_holders; i++)
         if (!(response->holders[i] = copy_holder(watch->rpc, result->holders[i])))

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** What the lock methods share: finding a lock, and sending requests to its node. */
-#ifndef SERVER_GATEWAY_METHODS_LOCK_CALL_H
-#define SERVER_GATEWAY_METHODS_LOCK_CALL_H
+#ifndef SERVER_GATEWAY_METHODS_LOCKS_LOCK_CALL_H
+#define SERVER_GATEWAY_METHODS_LOCKS_LOCK_CALL_H
 
 #include "client/engine.h"
-#include "server/gateway/methods/lock_token.h"
+#include "server/gateway/methods/locks/lock_token.h"
 
 #define LOCK_TICKET 1u /* the only ticket of each owner */
 #define LOCK_NAME_BYTES_MAX 128u

@@ -2,8 +2,8 @@
 /** Lock tokens: what a caller needs to renew, release or check a lock at any gateway.
  *
  *  A token has the lock's address rather than its name. A lock never moves, and a renewal must not depend on the node that stores the names. */
-#ifndef SERVER_GATEWAY_METHODS_LOCK_TOKEN_H
-#define SERVER_GATEWAY_METHODS_LOCK_TOKEN_H
+#ifndef SERVER_GATEWAY_METHODS_LOCKS_LOCK_TOKEN_H
+#define SERVER_GATEWAY_METHODS_LOCKS_LOCK_TOKEN_H
 
 #include "core/locks/lockmgr.h"
 #include "mcomp_txn.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/gateway/methods/lock_call.h"
+#include "server/gateway/methods/locks/lock_call.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/gateway/methods/lock_token.h"
+#include "server/gateway/methods/locks/lock_token.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
 #include "api.pb-c.h"
 #include "client/queue.h"
 #include "client/submit.h"
-#include "server/gateway/methods/lock_call.h"
+#include "server/gateway/methods/locks/lock_call.h"
 #include "server/gateway/methods/methods.h"
 
 #define RENEWAL_INTERVAL_MS 1000u

@@ -2,7 +2,7 @@
 /** RenewLock and ReleaseLock. Both may have to claim the lock first, because its node forgets all holders when it restarts. */
 #include "api.pb-c.h"
 #include "client/submit.h"
-#include "server/gateway/methods/lock_call.h"
+#include "server/gateway/methods/locks/lock_call.h"
 #include "server/gateway/methods/methods.h"
 
 struct held_lock {
