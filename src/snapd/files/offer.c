@@ -100,8 +100,6 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "list", "", &err);
-    if (config_node_count(files->config) > files->copies.nodes)
-        copy_scheduler_set_nodes(&files->copies, config_node_count(files->config), files->config->snapshot.copies);
     copy_scheduler_set_files(&files->copies, entries, count, now_ns);
     free(entries);
 }
@@ -109,6 +107,8 @@ static void scan_directory(struct files *files, uint64_t now_ns)
 void offer_on_timer(struct files *files, uint64_t now_ns)
 {
     struct copy_offer *offer = &files->offer;
+    if (config_node_count(files->config) > files->copies.nodes)
+        copy_scheduler_set_nodes(&files->copies, config_node_count(files->config), files->config->snapshot.copies);
     bool is_leader = atomic_load(&files->is_leader) && files->copies.target > 0;
     struct err err;
     if (offer->in_progress && now_ns < offer->due_ns)
