@@ -247,7 +247,8 @@ class Resuming(SnapshotCase):
             self.addCleanup(self.grid.snapds[node].kill, signal.SIGCONT)
         waiting = [self.client.FetchSnapshot() for _ in range(FETCHES_PER_USER - 1)]
         self.client.GetGrid()  # on the same connection, so the fetches have arrived
-        self.assertLessEqual(count_workers(self.grid.servers[0]), FETCH_THREADS + 1)
+        helpers = self.grid.nodes  # a step queries the nodes in parallel, on threads that inherit its name
+        self.assertLessEqual(count_workers(self.grid.servers[0]), FETCH_THREADS * (1 + helpers) + 1)
         self.assertEqual(self.grid.kill(0, signal.SIGTERM), 0)
         for stream in (*waiting, stalled):
             with self.assertRaises(grpc.RpcError) as caught:
