@@ -88,7 +88,8 @@ struct resource_cache {
     LIST_HEAD(bucket, entry) buckets[BUCKETS];
 };
 
-static const char *const kind_names[] = {[RESOURCE_REGION] = "region", [RESOURCE_DICTIONARY] = "dictionary", [RESOURCE_QUEUE] = "queue", [RESOURCE_LOG] = "log"};
+static const char *const kind_names[] = {
+    [RESOURCE_REGION] = "region", [RESOURCE_DICTIONARY] = "dictionary", [RESOURCE_QUEUE] = "queue", [RESOURCE_LOG] = "log"};
 
 /* ---- names ---- */
 

@@ -61,12 +61,11 @@ static const struct method methods[] = {
     GRID(CreateResource, create_resource, 0),
     GRID(DescribeResource, describe_resource, METHOD_READ_ONLY),
     GRID(DropResource, drop_resource, 0),
-    {0},
 };
 
 const struct method *method_find(const char *path)
 {
-    for (const struct method *method = methods; method->path; method++)
+    for (const struct method *method = methods; method < methods + sizeof methods / sizeof *methods; method++)
         if (strcmp(method->path, path) == 0)
             return method;
     return NULL;
@@ -75,6 +74,6 @@ const struct method *method_find(const char *path)
 const struct method *method_list(size_t *count)
 {
     _Static_assert(sizeof methods / sizeof *methods <= METHODS_MAX, "each method has its counters");
-    *count = sizeof methods / sizeof *methods - 1;
+    *count = sizeof methods / sizeof *methods;
     return methods;
 }
