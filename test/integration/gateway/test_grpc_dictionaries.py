@@ -352,6 +352,19 @@ class Growth(GatewayCase):
         self.assertCountEqual([entry.key for entry in scan([client], "full", omit_value=True)], stored)
 
 
+class Rights(GatewayCase):
+    def test_the_right_to_read_is_enough_to_peek(self):
+        grid = self.enterContext(Grid(segment_size=8 * MIB, tls=True, start=False))
+        certificate = grid.authorities[grid.name].user("reader")
+        grid.write_config(**{'user "reader"': 'read = "all"'})
+        grid.start()
+        admin, reader = self.enterContext(Client(grid)), self.enterContext(Client(grid, certificate=certificate))
+        fields = {"dictionary": "limits", "key": "k", "limit": 5, "period_ms": LONG_TTL_MS}
+        admin.RateLimit(**fields)
+        self.assert_refused(Status.PERMISSION_DENIED, "reader", reader.RateLimit, **fields)
+        self.assertEqual(reader.RateLimit(peek=True, **fields), api.RateLimitResponse(allowed=True, remaining=4))
+
+
 class Outcomes(GatewayCase):
     def fail_calls(self, grid):
         """Calls a dictionary with a part on a live, a dead and a stopped node. Returns each call's status, and whether it was reported as not applied."""
