@@ -174,7 +174,7 @@ mcomp_integration_test(grpc_bytes 1800 address)
 
 mcomp_integration_test(grpc_snapshots 1800)
 
-mcomp_integration_test(grpc_dictionaries 1800 address)
+mcomp_integration_test(grpc_dictionaries 1800)
 mcomp_integration_test(grpc_logs 1800)
 
 # mcomp_integration_test(grpc_jobs 1800)
@@ -210,6 +210,7 @@ if(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(snapd snapd 0 shows_what_was request_is_answered progress gives_way writers killed stopped takes_over ending_within many_requests
     more_connections clients_that_leave)
 elseif(MCOMP_SANITIZE) # AddressSanitizer: damaged, rejected or malformed input. The other tests of these files mostly kill and start processes.
+  mcomp_some_integration_tests(grpc_dictionaries grpc_dictionaries 0 random_calls page_token)
   mcomp_some_integration_tests(join join 0 wrong_addresses rights_follow)
   mcomp_some_integration_tests(lost lost 0 damaged cannot_be_read each_choice upgrade wrong_use StateDirectory)
   mcomp_some_integration_tests(restore_running restore_running 0 compressed damaged refused ways_out Hostile)
