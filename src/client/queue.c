@@ -12,7 +12,6 @@
 #include "client/conn/receive.h"
 #include "client/locks/lock_session.h"
 #include "client/op.h"
-#include "client/structures/dict_operation.h"
 
 /* ---- making ---- */
 
@@ -103,23 +102,6 @@ void mcomp_queue_cancel(struct mcomp_queue *queue)
     cancel_all(queue);
     attempts_expedite(queue);
     queue->closing = queue->running = false;
-}
-
-void queue_interrupt_call(struct mcomp_queue *queue, const void *arg)
-{
-    struct op *op;
-    struct err reason;
-    for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (!op->used || !op->callback || dict_caller_arg(op->callback, op->arg) != arg)
-            continue;
-        if (op->role == &role_run) {
-            run_interrupt(op->run);
-        } else if (op->role == &role_plain) {
-            err_set(&reason, MCOMP_CANCELLED, "the call was interrupted");
-            op_record_failure(op, NULL, &reason);
-            op_set_deadline(op, 0);
-        }
-    }
 }
 
 void mcomp_queue_close(struct mcomp_queue *queue)

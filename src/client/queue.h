@@ -8,6 +8,8 @@
 /** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Errors: RESOURCE_EXHAUSTED, UNAVAILABLE. */
 MUST_CHECK enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue **queue, struct mcomp_error *error);
 
+/* ---- interrupt.c ---- */
+
 /** Ends the calls early that were submitted with this callback argument. Each calls back from a later run of the queue. A transaction or step gets its true
  *  outcome, for which its node must answer: OK if it had committed. Any other call fails with CANCELLED; a request that it has sent stays at its node. */
 void queue_interrupt_call(struct mcomp_queue *queue, const void *arg);

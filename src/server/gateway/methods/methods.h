@@ -37,7 +37,7 @@ rpc_handler handle_take_snapshot, handle_list_snapshots, handle_fetch_snapshot;
 /* dictionaries.c, scan.c, clear.c, rate_limit.c */
 rpc_handler handle_get, handle_put, handle_delete, handle_increment, handle_set_ttl, handle_scan, handle_clear, handle_rate_limit;
 
-/* jobs.c, take_job.c, list_jobs.c, failed_jobs.c */
+/* jobs/ */
 rpc_handler handle_put_job, handle_take_job, handle_renew_job, handle_finish_job, handle_retry_job, handle_get_job, handle_cancel_job, handle_list_jobs,
     handle_retry_failed_jobs, handle_delete_failed_jobs;
 

@@ -10,7 +10,7 @@
 #include "client/txn/txn_steps.h"
 #include "mcomp.pb-c.h"
 #include "server/gateway/methods/changes.h"
-#include "server/gateway/methods/job_change.h"
+#include "server/gateway/methods/jobs/job_change.h"
 #include "server/gateway/methods/locks/lock_token.h"
 #include "server/gateway/methods/ranges.h"
 

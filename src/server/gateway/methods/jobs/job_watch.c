@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/gateway/methods/job_watch.h"
+#include "server/gateway/methods/jobs/job_watch.h"
 
 #include <search.h>
 #include <stdlib.h>

@@ -4,8 +4,8 @@
  *  A take that waits on the node occupies a lane of a session, of which a node has few, and it cannot wait for several queues. So the calls of one user that
  *  wait for the same queue share one JobWait, which needs no session and takes nothing. Each time that it reports a job, the oldest sleeper is woken, and it is
  *  sent again for the others. It reports a job for as long as one is ready, so nothing is lost if the woken call does not take the job. */
-#ifndef SERVER_GATEWAY_METHODS_JOB_WATCH_H
-#define SERVER_GATEWAY_METHODS_JOB_WATCH_H
+#ifndef SERVER_GATEWAY_METHODS_JOBS_JOB_WATCH_H
+#define SERVER_GATEWAY_METHODS_JOBS_JOB_WATCH_H
 
 #include <sys/queue.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/gateway/methods/job_change.h"
+#include "server/gateway/methods/jobs/job_change.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -8,7 +8,7 @@
 #include "client/handle.h"
 #include "client/structures/jobs.h"
 #include "core/structures/jobs.h"
-#include "server/gateway/methods/job_message.h"
+#include "server/gateway/methods/jobs/job_message.h"
 #include "server/gateway/methods/values.h"
 
 #define RETRY_DELAY_MS 10000u

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The API's Job message, and the job token in it. */
-#ifndef SERVER_GATEWAY_METHODS_JOB_MESSAGE_H
-#define SERVER_GATEWAY_METHODS_JOB_MESSAGE_H
+#ifndef SERVER_GATEWAY_METHODS_JOBS_JOB_MESSAGE_H
+#define SERVER_GATEWAY_METHODS_JOBS_JOB_MESSAGE_H
 
 #include "api.pb-c.h"
 #include "mcomp_jobs.h"

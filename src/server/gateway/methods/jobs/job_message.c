@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/gateway/methods/job_message.h"
+#include "server/gateway/methods/jobs/job_message.h"
 
 #include <string.h>
 

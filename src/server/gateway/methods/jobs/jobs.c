@@ -2,7 +2,7 @@
 /** The methods that change one job: PutJob, RenewJob, FinishJob, RetryJob and CancelJob. */
 #include "client/structures/jobs.h"
 
-#include "server/gateway/methods/job_change.h"
+#include "server/gateway/methods/jobs/job_change.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/resources.h"
 

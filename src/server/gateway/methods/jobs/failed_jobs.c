@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "client/handle.h"
-#include "server/gateway/methods/job_message.h"
+#include "server/gateway/methods/jobs/job_message.h"
 #include "server/gateway/methods/methods.h"
 
 #define CHANGES_IN_FLIGHT 32u
@@ -113,7 +113,7 @@ static void on_page_listed(void *arg, const struct rpc_result *result)
 static void start_nested(struct bulk_call *call, rpc_handler *handler, const ProtobufCMessage *request, void (*done)(void *, const struct rpc_result *))
 {
     if (rpc_is_interrupted(call->rpc))
-        record_error(call, MCOMP_UNAVAILABLE, "the node is stopping");
+        record_error(call, MCOMP_UNAVAILABLE, "the node is shutting down: call another one");
     else if (rpc_start_nested(call->rpc, handler, request, done, call))
         call->in_flight++;
     else

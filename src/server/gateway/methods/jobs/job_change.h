@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The requests that change one job: PutJob, FinishJob and RetryJob, which may be part of a transaction, and RenewJob and CancelJob. None of these functions
  *  finishes a call. */
-#ifndef SERVER_GATEWAY_METHODS_JOB_CHANGE_H
-#define SERVER_GATEWAY_METHODS_JOB_CHANGE_H
+#ifndef SERVER_GATEWAY_METHODS_JOBS_JOB_CHANGE_H
+#define SERVER_GATEWAY_METHODS_JOBS_JOB_CHANGE_H
 
 #include "api.pb-c.h"
 #include "client/structures/jobs_request.h"
