@@ -177,7 +177,8 @@ mcomp_integration_test(grpc_snapshots 1800)
 mcomp_integration_test(grpc_dictionaries 1800)
 mcomp_integration_test(grpc_logs 1800)
 
-# mcomp_integration_test(grpc_jobs 1800)
+mcomp_integration_test(grpc_jobs 1800 address)
+mcomp_integration_test(grpc_balancer 1800)
 
 mcomp_integration_test(grpc_locks 1800)
 mcomp_integration_test(grpc_standard 1800)
