@@ -62,6 +62,7 @@ def dev_grid():
             yield re.search(r"127\.0\.0\.1:\d+", json.loads(process.stdout.readline())["url"])[0]
         finally:
             process.terminate()
+            process.wait(PATIENCE_S)
 
 
 def verify_snapshot(path):
