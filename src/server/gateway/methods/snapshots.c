@@ -186,7 +186,7 @@ static void respond_with_page(void *arg)
         return;
     }
     Mcomp__Api__V1__Snapshot *page = rpc_alloc(rpc, state->page_size * sizeof *page);
-    response.snapshots = rpc_alloc(rpc, state->page_size * sizeof *response.snapshots);
+    response.snapshots = rpc_alloc(rpc, state->page_size * sizeof(Mcomp__Api__V1__Snapshot *));
     if (!page || !response.snapshots) {
         rpc_fail_no_memory(rpc);
         return;
