@@ -19,6 +19,18 @@ mcomp_pkg(PNG libpng libpng-dev)
 mcomp_pkg(MICROHTTPD libmicrohttpd libmicrohttpd-dev)
 mcomp_pkg(NGHTTP2 libnghttp2 libnghttp2-dev)
 
+# Debian 12 has these limits against floods in an older version of nghttp2, so the version says nothing.
+include(CheckSymbolExists)
+set(CMAKE_REQUIRED_LIBRARIES PkgConfig::NGHTTP2)
+foreach(function nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_max_continuations)
+  check_symbol_exists(${function} nghttp2/nghttp2.h HAVE_${function})
+  if(NOT HAVE_${function})
+    unset(HAVE_${function} CACHE)
+    message(FATAL_ERROR "mcomp needs ${function}(), which nghttp2 has from 1.61. On Debian 12, upgrade libnghttp2-dev to 1.52.0-1+deb12u3 or later")
+  endif()
+endforeach()
+unset(CMAKE_REQUIRED_LIBRARIES)
+
 # libev has no pkg-config file.
 find_path(LIBEV_INCLUDE ev.h)
 find_library(LIBEV_LIBRARY ev)

@@ -12,13 +12,14 @@
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "base/text.h"
+#include "base/unix_socket.h"
 #include "base/varint.h"
 #include "core/structures/dict.h"
 #include "net/tls/context.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/council/member.h"
-#include "server/gateway/http2/server.h"
+#include "server/gateway/gateway.h"
 #include "server/join/membership.h"
 #include "server/journal/replicated.h"
 #include "server/migration/shared.h"
@@ -482,7 +483,7 @@ void server_tell_refused(const struct node *node, struct channel *channel, enum 
 {
     uint8_t frame[REPLY_SMALL_BYTES];
     if (channel_is_http2(channel)) {
-        http2_send_refusal(channel, code, why);
+        gateway_refuse(channel, code, why);
         return;
     }
     struct wire_request none = {.op = WIRE_OP_NONE, .id = code == MCOMP_UNAUTHENTICATED ? first_id(channel) : 0};
@@ -493,7 +494,6 @@ void server_tell_refused(const struct node *node, struct channel *channel, enum 
 void server_refuse(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
 {
     struct server *server = arg;
-    server_tell_refused(&server->node, channel, code, why);
     if (server->node.oplog) {
         struct oplog_client client;
         oplog_client_set(&client, channel->fd);
@@ -501,6 +501,7 @@ void server_refuse(void *arg, struct channel *channel, enum mcomp_status code, c
         oplog_event(server->node.oplog, OPLOG_REFUSE, &client, code);
     }
     atomic_fetch_add(&server->refused, 1);
+    server_tell_refused(&server->node, channel, code, why); /* last, since it may take the channel */
 }
 
 /** On a grid with two copies, connections above the limit may be for the council. conn_admit.c looks whether they are. */
@@ -517,9 +518,7 @@ static bool has_room(struct server *server, const struct tenant *tenant, bool mo
 const struct listener_refusal *server_serve(void *arg, struct channel *channel)
 {
     struct server *server = arg;
-    int domain;
-    socklen_t bytes = sizeof domain; /* who comes to the Unix socket was accepted as a TCP connection, which is just being closed */
-    bool moving = getsockopt(channel->fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) == 0 && domain == AF_UNIX;
+    bool moving = is_unix_socket(channel->fd); /* who comes to the Unix socket was accepted as a TCP connection, which is just being closed */
     struct conn *conn = calloc(1, sizeof *conn);
     struct tenant *tenant = conn ? tenants_acquire(&server->tenants, channel) : NULL;
     if (!tenant || !has_room(server, tenant, moving)) {

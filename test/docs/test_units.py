@@ -28,9 +28,10 @@ class Units(unittest.TestCase):
 
     def test_servers_get_enough_file_descriptors(self):
         """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two copies."""
+        gateway = 4096 + 104 + 8 * (4 + 5 * 256)
         for unit in ("mcompd@", "mcompd-second@"):
             limit = re.search(r"^LimitNOFILE=(\d+)$", text_of(unit), re.M).group(1)
-            self.assertGreaterEqual(int(limit), 4096 + 136 + 1024 + 2 * 256 + 8, unit)
+            self.assertGreaterEqual(int(limit), 4096 + 136 + 1024 + 2 * 256 + 8 + gateway, unit)
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_has_nothing_to_say_against_them(self):

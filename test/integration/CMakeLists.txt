@@ -166,7 +166,7 @@ mcomp_integration_test(limits 1800)
 mcomp_integration_test(names 1800 address)
 
 # The gateway's tests also need the Python library of gRPC.
-# mcomp_integration_test(grpc_transport 1800)
+mcomp_integration_test(grpc_transport 1800)
 
 mcomp_integration_test(grpc_bytes 1800 address)
 

@@ -12,11 +12,13 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/unix_socket.h"
 #include "net/daemon/notify.h"
 #include "net/daemon/tls_accept.h"
 
 #define BACKLOG 4096
 #define ACCEPTS_PER_EVENT 256u /* then other events of the main loop get their turn */
+#define UNDECIDED_S .5
 
 const struct listener_refusal listener_no_memory = {"the server is out of memory for another connection: try again later",
                                                     "out of memory: connections are being refused"};
@@ -204,6 +206,45 @@ static void refuse(struct listener *listener, struct channel *channel, const str
     log_refused(listener, why->log);
 }
 
+static void decide(struct listener *listener, struct listener_undecided *undecided)
+{
+    struct channel channel = channel_plain(undecided->reader.fd);
+    ev_io_stop(listener->loop, &undecided->reader);
+    ev_timer_stop(listener->loop, &undecided->timeout);
+    if (channel_is_http2(&channel))
+        listener->serve_http2(channel);
+    else
+        refuse(listener, &channel, undecided->why);
+    undecided->why = NULL;
+}
+
+static void undecided_input_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
+{
+    decide(watcher->data, (struct listener_undecided *)(void *)((char *)watcher - offsetof(struct listener_undecided, reader)));
+}
+
+static void undecided_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    decide(watcher->data, (struct listener_undecided *)(void *)((char *)watcher - offsetof(struct listener_undecided, timeout)));
+}
+
+/** Keeps a refused connection until its first input, if it may be HTTP/2. Returns false if it must be refused at once. */
+static bool defer_refusal(struct listener *listener, const struct channel *channel, const struct listener_refusal *why)
+{
+    struct listener_undecided *undecided = listener->undecided, *end = undecided + LISTENER_UNDECIDED_MAX;
+    while (undecided < end && undecided->why)
+        undecided++;
+    if (!listener->serve_http2 || channel->tls || undecided == end || is_unix_socket(channel->fd))
+        return false;
+    undecided->why = why;
+    ev_io_init(&undecided->reader, undecided_input_cb, channel->fd, EV_READ);
+    ev_timer_init(&undecided->timeout, undecided_timeout_cb, UNDECIDED_S, 0.);
+    undecided->reader.data = undecided->timeout.data = listener;
+    ev_io_start(listener->loop, &undecided->reader);
+    ev_timer_start(listener->loop, &undecided->timeout);
+    return true;
+}
+
 /** Also the door's call. */
 static void serve(void *arg, struct channel channel)
 {
@@ -213,7 +254,7 @@ static void serve(void *arg, struct channel channel)
         return;
     }
     const struct listener_refusal *why = listener->calls.serve(listener->calls.arg, &channel);
-    if (why)
+    if (why && !defer_refusal(listener, &channel, why))
         refuse(listener, &channel, why);
 }
 
@@ -340,6 +381,9 @@ void listener_stop(struct listener *listener)
 {
     for (unsigned i = 0; listener->loop && i < listener->count; i++)
         ev_io_stop(listener->loop, &listener->socket[i].watcher);
+    for (struct listener_undecided *undecided = listener->undecided; undecided < listener->undecided + LISTENER_UNDECIDED_MAX; undecided++)
+        if (undecided->why)
+            decide(listener, undecided);
     tls_accept_close(listener->tls_accept);
     listener->tls_accept = NULL;
     if (listener->loop)

@@ -12,6 +12,8 @@
 
 #define LISTENER_SOCKETS_MAX 8u /* addresses that one host name may stand for */
 
+#define LISTENER_UNDECIDED_MAX 32u /* refused connections that are kept until it is known whether they speak HTTP/2 */
+
 /** Which limit keeps a connection from being served. All text is literals. */
 struct listener_refusal {
     const char *client; /* what its client is told */
@@ -47,6 +49,13 @@ struct listener_socket {
     ev_io watcher;
 };
 
+/** A plaintext connection for which there is no native slot. HTTP/2 has its own limit, so the refusal waits for the first input. */
+struct listener_undecided {
+    const struct listener_refusal *why; /* NULL if this entry is free */
+    ev_io reader;                       /* owns its descriptor */
+    ev_timer timeout;
+};
+
 /** Owner: main(); main loop's thread only. */
 struct listener {
     struct listener_calls calls;
@@ -56,6 +65,7 @@ struct listener {
     unsigned count;
     /** Takes ownership of a connection that speaks HTTP/2, whose input has not been read. NULL if that is not served. Set it after listener_bind(). */
     void (*serve_http2)(struct channel channel);
+    struct listener_undecided undecided[LISTENER_UNDECIDED_MAX];
     struct tls_accept *tls_accept; /* owned; NULL: without TLS */
     int spare_fd;      /* owned: given up for a moment when descriptors run out, so that a client can be refused instead of left waiting */
     ev_timer calm;     /* once a second while clients are being refused: allows the next log line */

@@ -209,7 +209,10 @@ static void reject_peer(struct handshake *handshake, const struct err *reason)
     struct tls_accept *acceptor = handshake->acceptor;
     log_rejection(acceptor, handshake, reason);
     acceptor->callbacks.refuse(acceptor->callbacks.arg, &handshake->channel, reason->code, reason->text);
-    start_lingering(handshake);
+    if (handshake->channel.fd < 0)
+        close_handshake(handshake);
+    else
+        start_lingering(handshake);
 }
 
 static void discard_input(struct handshake *handshake)

@@ -22,7 +22,8 @@ struct tls_accept_callbacks {
     /** Called when a peer sends data without TLS; the data can be peeked. To serve a public request, reply without blocking and return
      *  true. Return false to have the peer refused. Called on the acceptor thread. */
     bool (*serve_plaintext)(void *arg, struct channel *channel);
-    /** Sends the peer the reason for its rejection, best effort and without blocking. Called on the acceptor thread. */
+    /** Sends the peer the reason for its rejection, best effort and without blocking. May take over the connection, and leave *channel
+     *  closed. Called on the acceptor thread. */
     void (*refuse)(void *arg, struct channel *channel, enum mcomp_status code, const char *reason);
     bool http2;  /* clients may choose HTTP/2 by ALPN */
     bool urgent; /* keep the normal priority even during a flood */

@@ -8,6 +8,8 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "base/unix_socket.h"
+#include "net/daemon/listener.h"
 #include "net/daemon/rights.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/dispatch.h"
@@ -28,6 +30,7 @@ enum phase { PHASE_STARTING, PHASE_OPEN, PHASE_STOPPING, PHASE_STOPPED };
 struct arrival {
     STAILQ_ENTRY(arrival) link;
     struct channel channel;
+    enum mcomp_status refusal; /* unless this is OK, `input` is the reason, with its NUL */
     size_t bytes;
     uint8_t input[];
 };
@@ -99,10 +102,12 @@ static enum phase adopt_arrivals(void)
         next = STAILQ_NEXT(arrival, link);
         if (phase == PHASE_STOPPED)
             refuse(&arrival->channel, MCOMP_UNAVAILABLE, STOPPED_TEXT);
-        else if (gateway.http2 || create_service(&err) == MCOMP_OK)
-            http2_server_adopt(gateway.http2, arrival->channel, arrival->input, arrival->bytes);
-        else
+        else if (!gateway.http2 && create_service(&err) != MCOMP_OK)
             refuse(&arrival->channel, err.code, err.text);
+        else if (arrival->refusal != MCOMP_OK)
+            http2_server_refuse(gateway.http2, arrival->channel, arrival->refusal, (const char *)arrival->input);
+        else
+            http2_server_adopt(gateway.http2, arrival->channel, arrival->input, arrival->bytes);
         free(arrival);
     }
     return phase;
@@ -182,14 +187,16 @@ enum mcomp_status gateway_start(const struct config *config, uint32_t node, stru
 void gateway_open(void)
 {
     LOCK_GUARD(&gateway.lock);
-    gateway.phase = PHASE_OPEN;
+    if (gateway.loop)
+        gateway.phase = PHASE_OPEN;
 }
 
 uint32_t gateway_descriptors_max(const struct config *config)
 {
     /* A per-user client has a queue for the loop and one for each worker thread, and each of them connects to each node. */
     uint32_t clients = (uint32_t)config->users + SPARE_CLIENTS, per_client = 4 + (1 + BLOCKING_GROUP_THREADS_MAX) * config_listed_nodes(config);
-    return config->server.grpc ? config->server.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS + clients * per_client : 0;
+    uint32_t extra = HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS + LISTENER_UNDECIDED_MAX;
+    return config->server.grpc ? config->server.max_connections + extra + clients * per_client : 0;
 }
 
 bool gateway_is_enabled(void)
@@ -198,7 +205,7 @@ bool gateway_is_enabled(void)
 }
 
 /** Queues a connection for the gateway's thread. Returns NULL, or the reason why it cannot. */
-static const char *queue_arrival(struct channel channel, const uint8_t *input, size_t bytes)
+static const char *queue_arrival(struct channel channel, enum mcomp_status refusal, const void *input, size_t bytes)
 {
     LOCK_GUARD(&gateway.lock);
     if (gateway.phase == PHASE_STARTING)
@@ -208,7 +215,7 @@ static const char *queue_arrival(struct channel channel, const uint8_t *input, s
     struct arrival *arrival = gateway.inbox_bytes < INBOX_BYTES_MAX ? malloc(sizeof *arrival + bytes) : NULL;
     if (!arrival)
         return "the gateway cannot keep up with new connections: try again later";
-    *arrival = (struct arrival){.channel = channel, .bytes = bytes};
+    *arrival = (struct arrival){.channel = channel, .refusal = refusal, .bytes = bytes};
     if (bytes > 0)
         memcpy(arrival->input, input, bytes);
     STAILQ_INSERT_TAIL(&gateway.inbox, arrival, link);
@@ -219,18 +226,22 @@ static const char *queue_arrival(struct channel channel, const uint8_t *input, s
 
 void gateway_adopt(struct channel channel, const uint8_t *input, size_t bytes)
 {
-    const char *reason = queue_arrival(channel, input, bytes);
+    const char *reason = queue_arrival(channel, MCOMP_OK, input, bytes);
     if (reason)
         refuse(&channel, MCOMP_UNAVAILABLE, reason);
     else
         gateway_wake();
 }
 
-static bool is_unix_socket(int fd)
+void gateway_refuse(struct channel *channel, enum mcomp_status code, const char *reason)
 {
-    int domain;
-    socklen_t bytes = sizeof domain;
-    return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) != 0 || domain == AF_UNIX;
+    /* Other refusals mean that the process lacks descriptors or memory, so the connection must go at once. */
+    if (code != MCOMP_UNAUTHENTICATED || queue_arrival(*channel, code, reason, strlen(reason) + 1) != NULL) {
+        http2_send_refusal(channel, code, reason);
+        return;
+    }
+    *channel = channel_plain(-1);
+    gateway_wake();
 }
 
 void gateway_divert_stream(struct stream *stream)

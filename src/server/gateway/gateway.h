@@ -26,6 +26,10 @@ bool gateway_is_enabled(void);
 /** Takes ownership of a TCP connection. `input` is what has been read from it so far, and is copied. Thread-safe. */
 void gateway_adopt(struct channel channel, const uint8_t *input, size_t bytes);
 
+/** Tells a client of HTTP/2, whose input has not been read, why it is refused. May take ownership of the connection, and then leaves *channel closed.
+ *  Thread-safe; does not block. */
+void gateway_refuse(struct channel *channel, enum mcomp_status code, const char *reason);
+
 /** The callback `divert` of struct stream_calls: takes the connection if it begins with the HTTP/2 preface, and is not on a Unix socket. */
 void gateway_divert_stream(struct stream *stream);
 

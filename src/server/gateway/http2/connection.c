@@ -12,13 +12,13 @@
 #include "net/daemon/rights.h"
 #include "server/gateway/http2/internal.h"
 
-#define FRAME_HEADER_BYTES 9u
 #define STREAM_WINDOW_BYTES (GRPC_MESSAGE_BYTES_MAX + 1 + GRPC_PREFIX_BYTES) /* Flow control does not limit memory: reservations do. */
 #define CONNECTION_WINDOW_BYTES (64 << 20)
 #define QUEUED_FRAMES_MAX (4u * HTTP2_STREAMS_MAX) /* Input waits while more frames than this cannot be written. */
 #define BATCHES_MAX 8u                             /* of output in one flush, so that other connections get their turn */
 #define KEEPALIVE_S 900
 #define NOTICE_NS 250000000u    /* The final GOAWAY follows after this time, even if the peer does not answer the PING. */
+#define REFUSING_NS 500000000u  /* for the first calls of a refused client to arrive */
 #define TRIM_NS 1000000000u     /* TLS buffers are released after this much idle time. */
 #define SHORTAGE_NS 2000000000u /* replaces stall_timeout for unread responses while memory is short */
 
@@ -39,13 +39,6 @@ static void set_watcher(struct http2_connection *connection, ev_io *watcher, boo
         ev_io_start(connection->server->loop, watcher);
     else if (!active)
         ev_io_stop(connection->server->loop, watcher);
-}
-
-static void close_no_later_than(struct http2_connection *connection, uint64_t ticks)
-{
-    uint64_t tick = connection->server->tick + ticks;
-    if (!connection->close_tick || tick < connection->close_tick)
-        connection->close_tick = tick;
 }
 
 /* ---- ending ---- */
@@ -78,6 +71,9 @@ static void end_session(struct http2_connection *connection)
     }
     nghttp2_session_del(connection->session);
     connection->session = NULL;
+    connection->server->refusing -= connection->refusal != NULL;
+    free(connection->refusal);
+    connection->refusal = NULL;
     drop_unsent(connection);
     connection_release_slot(connection);
     connected_users_remove(&connection->user);
@@ -103,7 +99,8 @@ static bool can_skip_linger(const struct http2_connection *connection)
     return connection->server->is_draining && ioctl(connection->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0;
 }
 
-void connection_linger(struct http2_connection *connection)
+/** Ends the session, and closes the connection once the peer has had time to read our last frames. */
+static void connection_linger(struct http2_connection *connection)
 {
     connection->state = CONNECTION_LINGERING;
     end_session(connection);
@@ -111,6 +108,8 @@ void connection_linger(struct http2_connection *connection)
     set_watcher(connection, &connection->reader, true);
     if (can_skip_linger(connection) || channel_shutdown(&connection->channel) < 0)
         connection_close(connection);
+    else
+        channel_trim(&connection->channel);
 }
 
 /** Queues the final GOAWAY. It covers every stream that nghttp2 has passed to us, so clients repeat no call that was started. */
@@ -118,7 +117,7 @@ static void submit_goaway(struct http2_connection *connection, uint32_t error_co
 {
     int32_t last = nghttp2_session_get_last_proc_stream_id(connection->session);
     if (nghttp2_submit_goaway(connection->session, NGHTTP2_FLAG_NONE, last, error_code, (const uint8_t *)reason, strlen(reason)) != 0)
-        close_no_later_than(connection, 1);
+        connection->close_tick = connection->server->tick + 1;
     connection->state = CONNECTION_DRAINING;
     connection_mark_dirty(connection);
 }
@@ -132,6 +131,19 @@ void connection_go_away(struct http2_connection *connection, const char *reason)
     connection->goaway_reason = reason;
     (void)nghttp2_submit_shutdown_notice(connection->session); /* if this fails, the final GOAWAY still follows */
     connection_mark_dirty(connection);
+}
+
+/* This limit comes before nghttp2's own. That one queues a GOAWAY without telling us, so we would go on to start calls that the client then repeats. */
+void connection_count_reset(struct http2_connection *connection)
+{
+    static const char reason[] = "the client cancels more than 10000 calls a second on one connection: cancel fewer, or use more connections";
+    const uint64_t cost_ns = 1000000000u / HTTP2_RESETS_PER_S;
+    uint64_t now_ns = clock_mono_ns();
+    connection->resets_paid_ns = (connection->resets_paid_ns > now_ns ? connection->resets_paid_ns : now_ns) + cost_ns;
+    if (connection->resets_paid_ns - now_ns <= HTTP2_RESETS_BURST * cost_ns || connection->state == CONNECTION_DRAINING)
+        return;
+    log_closing(connection, MCOMP_RESOURCE_EXHAUSTED, reason);
+    submit_goaway(connection, NGHTTP2_ENHANCE_YOUR_CALM, reason);
 }
 
 /* ---- output ---- */
@@ -152,12 +164,12 @@ static int send_data_cb(nghttp2_session *session, nghttp2_frame *frame, const ui
     struct grpc_stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     if (!stream) /* it was reset while this frame waited */
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    server->is_out_full = FRAME_HEADER_BYTES + bytes > sizeof server->out - server->out_used;
+    server->is_out_full = HTTP2_FRAME_HEADER_BYTES + bytes > sizeof server->out - server->out_used;
     if (server->is_out_full)
         return NGHTTP2_ERR_WOULDBLOCK;
-    memcpy(server->out + server->out_used, header, FRAME_HEADER_BYTES);
-    stream_take_output(stream, server->out + server->out_used + FRAME_HEADER_BYTES, bytes);
-    server->out_used += FRAME_HEADER_BYTES + bytes;
+    memcpy(server->out + server->out_used, header, HTTP2_FRAME_HEADER_BYTES);
+    stream_take_output(stream, server->out + server->out_used + HTTP2_FRAME_HEADER_BYTES, bytes);
+    server->out_used += HTTP2_FRAME_HEADER_BYTES + bytes;
     return 0;
 }
 
@@ -270,7 +282,7 @@ static void flush_session(struct http2_connection *connection)
     report_drained(connection);
     bool may_read = !ev_is_active(&connection->writer) || nghttp2_session_get_outbound_queue_size(session) <= QUEUED_FRAMES_MAX;
     set_watcher(connection, &connection->reader, may_read);
-    if (may_read && channel_has_buffered_input(&connection->channel)) {
+    if (may_read && channel_has_buffered_input(&connection->channel)) { /* the socket does not signal what TLS has already read */
         ev_feed_event(connection->server->loop, &connection->reader, EV_READ);
         connection->server->must_iterate = true;
     }
@@ -315,6 +327,14 @@ static void process_input(struct http2_connection *connection, const uint8_t *in
     abort_with(connection, result == NGHTTP2_ERR_BAD_CLIENT_MAGIC ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_ENHANCE_YOUR_CALM, MCOMP_INVALID_ARGUMENT, reason);
 }
 
+static void process_refused_input(struct http2_connection *connection, const uint8_t *input, size_t bytes)
+{
+    if (!refusal_process(connection->refusal, &connection->channel, input, bytes))
+        connection_close(connection);
+    else if (channel_has_buffered_input(&connection->channel))
+        ev_feed_event(connection->server->loop, &connection->reader, EV_READ);
+}
+
 static void reader_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
 {
     struct http2_connection *connection = watcher->data;
@@ -322,9 +342,12 @@ static void reader_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UN
     connection_check_access(connection);
     if (connection->state == CONNECTION_CLOSED)
         return;
-    ssize_t n = connection->session ? channel_recv(&connection->channel, in, HTTP2_IN_BYTES) : recv(connection->channel.fd, in, HTTP2_IN_BYTES, MSG_DONTWAIT);
+    bool discards = connection->state == CONNECTION_LINGERING; /* without decrypting */
+    ssize_t n = discards ? recv(connection->channel.fd, in, HTTP2_IN_BYTES, MSG_DONTWAIT) : channel_recv(&connection->channel, in, HTTP2_IN_BYTES);
     if (n > 0 && connection->session)
         process_input(connection, in, (size_t)n);
+    else if (n > 0 && connection->refusal)
+        process_refused_input(connection, in, (size_t)n);
     else if (n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
         connection_close(connection);
 }
@@ -390,6 +413,23 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
         process_input(connection, input, bytes);
 }
 
+void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason, const uint8_t *input, size_t bytes)
+{
+    struct http2_server *server = connection->server;
+    if (code != MCOMP_UNAVAILABLE && server->refusing < HTTP2_CLOSING_CONNECTIONS)
+        connection->refusal = refusal_start(&connection->channel, code, reason);
+    if (!connection->refusal) {
+        http2_send_refusal(&connection->channel, code, reason);
+        connection_linger(connection);
+        return;
+    }
+    server->refusing++;
+    connection->state = CONNECTION_REFUSING;
+    connection->state_tick = server->tick;
+    set_watcher(connection, &connection->reader, true);
+    process_refused_input(connection, input, bytes);
+}
+
 /* ---- timeouts ---- */
 
 /** Returns how long output may stay unread. That is less if memory is short and this user holds a large part of it. */
@@ -453,9 +493,14 @@ static void tick_session(struct http2_connection *connection)
 
 void connection_tick(struct http2_connection *connection)
 {
+    connection_check_access(connection);
     bool is_overdue = connection->close_tick && connection->server->tick >= connection->close_tick;
-    if (is_overdue || (connection->state == CONNECTION_LINGERING && can_skip_linger(connection)))
+    if (is_overdue || (connection->state == CONNECTION_LINGERING && can_skip_linger(connection))) {
         connection_close(connection);
-    else if (connection->session)
+    } else if (connection->session) {
         tick_session(connection);
+    } else if (connection->refusal && has_expired(connection->server, connection->state_tick, REFUSING_NS)) {
+        refusal_send_goaway(connection->refusal, &connection->channel);
+        connection_linger(connection);
+    }
 }

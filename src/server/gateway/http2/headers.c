@@ -42,9 +42,10 @@ bool grpc_is_content_type(const uint8_t *value, size_t bytes)
 
 size_t grpc_encode_status_text(char out[GRPC_STATUS_TEXT_BYTES], const char *text)
 {
+    uint32_t code;
     size_t used = 0, length = strlen(text);
     for (size_t at = 0, bytes; at < length; at += bytes ? bytes : 1) {
-        bytes = text_char_bytes(text + at, length - at);
+        bytes = text_decode(text + at, length - at, &code);
         bool is_outer_space = text[at] == ' ' && (at == 0 || at == length - 1); /* HTTP/2 forbids these */
         bool is_plain = bytes == 1 && text[at] >= ' ' && text[at] <= '~' && text[at] != '%' && !is_outer_space;
         if (used + (bytes ? 3 * bytes : 1) >= GRPC_STATUS_TEXT_BYTES) {

@@ -15,6 +15,9 @@
 
 #define HTTP2_STREAMS_MAX 1024u
 #define HTTP2_HEADER_BYTES_MAX 16384u
+#define HTTP2_RESETS_BURST 10000u /* nghttp2's defaults, 1000 and 33, would disconnect clients and proxies that cancel many calls. */
+#define HTTP2_RESETS_PER_S 10000u
+#define HTTP2_FRAME_HEADER_BYTES 9u
 #define HTTP2_IN_BYTES (128u << 10)
 #define HTTP2_OUT_BYTES (128u << 10)
 #define GRPC_PREFIX_BYTES 5u /* before each message: the compression flag and the length */
@@ -89,6 +92,7 @@ enum connection_state {
     CONNECTION_OPEN,
     CONNECTION_NOTIFIED,  /* the first GOAWAY is queued. Streams that were already on their way are still accepted */
     CONNECTION_DRAINING,  /* the final GOAWAY is queued */
+    CONNECTION_REFUSING,  /* it has no session, and fails all calls */
     CONNECTION_LINGERING, /* the session is over. Input is discarded until the peer closes, so that it can read our last frames */
     CONNECTION_CLOSED     /* it is freed once the service has finished its streams */
 };
@@ -101,7 +105,8 @@ struct http2_connection {
     struct identity caller;
     uint32_t rights_version; /* with which the caller was last admitted */
     struct connected_user user;
-    nghttp2_session *session; /* owned; NULL from LINGERING on */
+    nghttp2_session *session; /* owned; NULL from REFUSING on */
+    struct http2_refusal *refusal; /* owned; NULL unless REFUSING */
     enum connection_state state;
     bool is_dirty;
     bool has_slot; /* it counts against max_connections */
@@ -111,8 +116,9 @@ struct http2_connection {
     ev_io reader, writer;
     uint64_t active_tick;      /* last input, or end of a stream */
     uint64_t output_tick;      /* when `unsent` last advanced */
-    uint64_t state_tick;       /* when it became NOTIFIED */
+    uint64_t state_tick;       /* when it became NOTIFIED or REFUSING */
     uint64_t close_tick;       /* when it is closed at the latest, or 0 */
+    uint64_t resets_paid_ns;   /* monotonic; when the stream resets so far would be over at the allowed rate */
     uint8_t *unsent;           /* owned; [unsent_at, unsent_end) is output that the socket has not taken */
     size_t unsent_at, unsent_end;
     struct stream_list streams, queued, drained;
@@ -127,7 +133,7 @@ struct http2_server {
     TAILQ_HEAD(connection_list, http2_connection) connections, dirty;
     struct stream_list receiving; /* ordered by progress_tick */
     LIST_HEAD(, http2_share) shares;
-    uint32_t connection_count, slots_used;
+    uint32_t connection_count, slots_used, refusing;
     uint64_t buffered;
     uint64_t tick;
     uint64_t shortage_tick; /* until then, memory counts as short */
@@ -179,6 +185,16 @@ void share_subtract(struct http2_connection *connection, size_t bytes);
 /** Returns the connection that must make way for one of `newcomer`, or NULL if no other user has enough connections. */
 struct http2_connection *share_find_victim(const struct http2_server *server, const struct http2_share *newcomer);
 
+/* ---- refusal.c ---- */
+
+/** Sends SETTINGS, so that the client starts its calls. Returns NULL if out of memory. Free the result with free(). */
+struct http2_refusal *refusal_start(struct channel *channel, enum mcomp_status code, const char *reason);
+
+/** Fails the calls that the input begins. Returns false if the client does not read the answers. */
+MUST_CHECK bool refusal_process(struct http2_refusal *refusal, struct channel *channel, const uint8_t *input, size_t bytes);
+
+void refusal_send_goaway(const struct http2_refusal *refusal, struct channel *channel);
+
 /* ---- stream.c ---- */
 
 /** Returns NULL if out of memory. The stream is counted against its user's share, even if that is used up. */
@@ -224,11 +240,14 @@ struct http2_connection *connection_create(struct http2_server *server, struct c
 /** Starts the session of a new connection, and processes the input that has been read so far. */
 void connection_serve(struct http2_connection *connection, const uint8_t *input, size_t bytes);
 
-/** Ends the session, and closes the connection once the peer has had time to read our last frames. */
-void connection_linger(struct http2_connection *connection);
+/** Refuses a new connection, whose input so far is given. */
+void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason, const uint8_t *input, size_t bytes);
 
 /** Starts a graceful shutdown. `reason` is sent to the peer. Does nothing if one has been started. */
 void connection_go_away(struct http2_connection *connection, const char *reason);
+
+/** Counts a stream reset, and accepts no further streams if they come too fast. May be called from nghttp2's callbacks. */
+void connection_count_reset(struct http2_connection *connection);
 
 /** Closes the socket at once, and cancels the streams. */
 void connection_close(struct http2_connection *connection);

@@ -246,6 +246,8 @@ static int frame_received_cb(nghttp2_session *session, const nghttp2_frame *fram
     struct http2_connection *connection = arg;
     if (frame->hd.type == NGHTTP2_PING && frame->hd.flags & NGHTTP2_FLAG_ACK)
         connection->has_acknowledged_notice = connection->state == CONNECTION_NOTIFIED;
+    if (frame->hd.type == NGHTTP2_RST_STREAM)
+        connection_count_reset(connection);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
     struct grpc_stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);

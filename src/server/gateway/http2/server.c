@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <arpa/inet.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/log.h"
 #include "server/gateway/http2/internal.h"
 
-/* nghttp2's defaults, 1000 and 33, would disconnect clients and proxies that cancel many calls. */
-#define RESETS_BURST 10000u
-#define RESETS_PER_S 10000u
+#define CONTINUATIONS_MAX 8u
 
 #define STOPPING_TEXT "the node is shutting down: connect to another node"
 #define FULL_TEXT "the gateway has reached server.max_connections: try again later, or use fewer channels"
@@ -67,16 +63,6 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 
 /* ---- admission ---- */
 
-void http2_send_refusal(struct channel *channel, enum mcomp_status code, const char *reason)
-{
-    size_t bytes = strnlen(reason, ERR_TEXT_BYTES), length = 8 + bytes;
-    uint8_t settings[] = {0, 0, 0, NGHTTP2_SETTINGS, 0, 0, 0, 0, 0};
-    uint8_t header[] = {0, (uint8_t)(length >> 8), (uint8_t)length, NGHTTP2_GOAWAY, 0, 0, 0, 0, 0};
-    uint32_t payload[] = {0, htonl(http2_refusal_code(code))}; /* the last stream and the error */
-    const struct iovec parts[] = {{settings, sizeof settings}, {header, sizeof header}, {payload, sizeof payload}, {(char *)reason, bytes}};
-    (void)channel_send(channel, parts, sizeof parts / sizeof *parts);
-}
-
 /** Returns true if the connection can have a slot, if need be that of a user with more connections. */
 static bool find_slot(struct http2_server *server, const struct http2_connection *connection)
 {
@@ -92,20 +78,12 @@ static bool find_slot(struct http2_server *server, const struct http2_connection
     return true;
 }
 
-static void refuse(struct http2_server *server, struct channel *channel, enum mcomp_status code, const char *reason)
-{
-    http2_send_refusal(channel, code, reason);
-    stat_add(&server->options.stats->refused, 1);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && log_limit_allow(&server->log_limit, "gateway"))
-        log_line(LOG_WARN, "gateway", "accept", "", "a connection was refused: %s", reason);
-}
-
-/** Closes the oldest connection that only waits for its peer to close. Returns false if there is none. */
+/** Closes the oldest connection that is refused or has ended. Returns false if there is none. */
 static bool close_lingering(struct http2_server *server)
 {
     struct http2_connection *connection;
     TAILQ_FOREACH(connection, &server->connections, link) {
-        if (connection->state == CONNECTION_LINGERING) {
+        if (connection->state == CONNECTION_REFUSING || connection->state == CONNECTION_LINGERING) {
             connection_close(connection);
             return true;
         }
@@ -113,25 +91,45 @@ static bool close_lingering(struct http2_server *server)
     return false;
 }
 
-void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes)
+/** Returns a new connection that owns the channel. Returns NULL if there is no descriptor or memory for one, after sending `code` and `reason` and closing. */
+static struct http2_connection *add_connection(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason)
 {
-    bool has_descriptor =
-        server->connection_count < server->options.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS || close_lingering(server);
-    struct http2_share *share = has_descriptor ? share_acquire(server, &channel) : NULL;
+    uint32_t limit = server->options.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS;
+    struct http2_share *share = server->connection_count < limit || close_lingering(server) ? share_acquire(server, &channel) : NULL;
     struct http2_connection *connection = share ? connection_create(server, channel, share) : NULL;
     if (!ev_is_active(&server->timer))
         ev_timer_again(server->loop, &server->timer);
-    if (!connection) {
-        refuse(server, &channel, MCOMP_RESOURCE_EXHAUSTED, has_descriptor ? "the gateway is out of memory: try again later" : FULL_TEXT);
-        channel_close(&channel);
-        if (share)
-            share_release(share);
-    } else if (!server->is_draining && find_slot(server, connection)) {
+    if (connection)
+        return connection;
+    http2_send_refusal(&channel, code, reason);
+    channel_close(&channel);
+    if (share)
+        share_release(share);
+    return NULL;
+}
+
+void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes)
+{
+    enum mcomp_status code = server->is_draining ? MCOMP_UNAVAILABLE : MCOMP_RESOURCE_EXHAUSTED;
+    const char *reason = server->is_draining ? STOPPING_TEXT : FULL_TEXT;
+    struct http2_connection *connection = add_connection(server, channel, code, reason);
+    if (connection && !server->is_draining && find_slot(server, connection)) {
         connection_serve(connection, input, bytes);
-    } else {
-        refuse(server, &connection->channel, server->is_draining ? MCOMP_UNAVAILABLE : MCOMP_RESOURCE_EXHAUSTED, server->is_draining ? STOPPING_TEXT : FULL_TEXT);
-        connection_linger(connection);
+        return;
     }
+    stat_add(&server->options.stats->refused, 1);
+    if (!server->is_draining && log_limit_allow(&server->log_limit, "gateway"))
+        log_line(LOG_WARN, "gateway", "accept", "", "max_connections is reached: a gRPC connection was refused");
+    if (connection)
+        connection_refuse(connection, code, reason, input, bytes);
+}
+
+void http2_server_refuse(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason)
+{
+    struct http2_connection *connection = add_connection(server, channel, code, reason);
+    stat_add(&server->options.stats->refused, 1);
+    if (connection)
+        connection_refuse(connection, code, reason, NULL, 0);
 }
 
 void http2_server_check_access(struct http2_server *server)
@@ -156,8 +154,8 @@ struct http2_server *http2_server_create(struct ev_loop *loop, const struct http
     request_set_callbacks(server->callbacks);
     connection_set_callbacks(server->callbacks);
     nghttp2_option_set_no_closed_streams(server->session_options, 1);
-    nghttp2_option_set_stream_reset_rate_limit(server->session_options, RESETS_BURST, RESETS_PER_S);
-    nghttp2_option_set_max_continuations(server->session_options, 8);
+    nghttp2_option_set_stream_reset_rate_limit(server->session_options, 3 * HTTP2_RESETS_BURST, HTTP2_RESETS_PER_S); /* see connection_count_reset() */
+    nghttp2_option_set_max_continuations(server->session_options, CONTINUATIONS_MAX);
     server->options = *options;
     server->loop = loop;
     TAILQ_INIT(&server->connections);

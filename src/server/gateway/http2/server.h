@@ -36,6 +36,9 @@ MUST_CHECK struct http2_server *http2_server_create(struct ev_loop *loop, const 
 /** Takes ownership of a connection, and serves or refuses it. `input` is what has been read from it so far. */
 void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes);
 
+/** Takes ownership of a connection whose input has not been read, and fails its first calls with this status before it closes it. */
+void http2_server_refuse(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason);
+
 /** Closes the connections whose users have lost their rights, or that an administrator has asked to close. */
 void http2_server_check_access(struct http2_server *server);
 
@@ -48,7 +51,8 @@ void http2_server_close_all(struct http2_server *server);
 /** Frees the server. Its connections must be closed, and the service must have finished all streams. */
 void http2_server_free(struct http2_server *server);
 
-/** Sends a GOAWAY with the reason on a connection that has no session, without blocking. Thread-safe. */
+/** Sends a GOAWAY with the reason on a new connection, without blocking. No SETTINGS precede it, so clients count the attempt as failed: they back off, or try
+ *  another address. Thread-safe. */
 void http2_send_refusal(struct channel *channel, enum mcomp_status code, const char *reason);
 
 #endif

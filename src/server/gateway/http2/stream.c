@@ -69,7 +69,6 @@ void stream_drop_message(struct grpc_stream *stream)
     stream->message_bytes = stream->message_used = stream->prefix_used = 0;
 }
 
-/** Returns what a response of this size counts against its user. The initial reservation covers a small one, but not a backlog of them. */
 static size_t output_cost(size_t bytes)
 {
     return sizeof(struct grpc_output) + bytes;
@@ -166,8 +165,7 @@ bool grpc_stream_has_headroom(const struct grpc_stream *stream)
 
 bool grpc_stream_reserve(struct grpc_stream *stream, size_t bytes)
 {
-    size_t available = stream->reserved + (STAILQ_EMPTY(&stream->output) ? INITIAL_RESERVATION : 0);
-    if (bytes <= available)
+    if (bytes <= stream->reserved || (bytes <= INITIAL_RESERVATION && STAILQ_EMPTY(&stream->output))) /* a backlog is not covered */
         return true;
     if (!stream_claim_memory(stream, bytes - stream->reserved))
         return false;
