@@ -291,6 +291,8 @@ class Limits(GatewayCase):
 
             refusal = wait_until(add_waiters, what="a refusal")[0]
             self.assertEqual((refusal.code(), is_not_applied(refusal)), (Status.RESOURCE_EXHAUSTED, True))
+            self.assertIn("calls with wait_ms", refusal.details())
+            self.assertEqual(len(holder.Read(address=0, length=1 << 19).data), 1 << 19)
             holder.ReleaseLock(lock_token=token)
             wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), what="the next holder")
 
