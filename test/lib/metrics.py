@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Metrics that a node exports only with certain settings or data."""
 CONDITIONAL_METRICS = {
+    # after a gRPC call
+    "mcomp_grpc_calls_total",
     # with a security section
     "mcomp_certificate_remaining_seconds",
     "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
