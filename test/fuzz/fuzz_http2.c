@@ -76,7 +76,7 @@ static void run_rare_step(const struct step *step)
 {
     switch (step->a % 8) {
     case 0: http2_server_drain(peer.server, ignore_drained, NULL); break;
-    case 1: open_stream(step, step->rest, step->rest_bytes % (step->b + 1)); break;
+    case 1: open_stream(step, step->rest, step->rest_bytes < step->b ? step->rest_bytes : step->b); break;
     case 2: peer_send_frame(step->b % 11, step->b / 8, step->b % 2 ? step->id : 0, step->rest, step->rest_bytes % 16); break;
     case 3: peer_send_frame(NGHTTP2_PING, step->b % 2, 0, "12345678", 8); break;
     case 4: peer_send_frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM, step->id, "", 0); break;
