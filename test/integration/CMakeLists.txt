@@ -170,8 +170,6 @@ mcomp_integration_test(grpc_transport 1800)
 
 mcomp_integration_test(grpc_bytes 1800 address)
 
-# mcomp_integration_test(grpc_rights 1800)
-
 mcomp_integration_test(grpc_snapshots 1800)
 
 mcomp_integration_test(grpc_dictionaries 1800)
@@ -195,6 +193,14 @@ function(mcomp_some_integration_tests name file tls)
   set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800 COST 10
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};${python_environment}")
 endfunction()
+
+mcomp_some_integration_tests(grpc_rights grpc_rights 0 Users)
+set_tests_properties(integration-grpc_rights PROPERTIES SKIP_RETURN_CODE 77)
+if(NOT MCOMP_SANITIZE) # it builds the previous release
+  mcomp_some_integration_tests(grpc_rights_previous grpc_rights 0 PreviousRelease)
+  set_tests_properties(integration-grpc_rights_previous PROPERTIES SKIP_RETURN_CODE 77)
+  set_property(TEST integration-grpc_rights_previous APPEND PROPERTY LABELS long)
+endif()
 
 # Tests that fill buffers and sockets also run over TLS. MCOMP_TEST_TLS=1 works with any file, except for tests that impersonate a node.
 mcomp_some_integration_tests(basics_tls basics 1 in_flight largest_message very_long end_of_sending)

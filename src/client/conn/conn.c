@@ -92,7 +92,7 @@ void conn_disconnect(struct conn *conn)
     channel_close(&conn->socket);
     conn->epoch++;
     conn->state = CONN_DOWN;
-    conn->connecting.moving = conn->blocked = conn->broken = conn->alone = conn->farewell = false;
+    conn->connecting.moving = conn->connecting.impersonating = conn->blocked = conn->broken = conn->alone = conn->farewell = false;
     conn->refusals = 0;
     conn->connecting.unix_offer = 0;
     conn->resume_ns = 0;

@@ -14,6 +14,7 @@
 #define BACKOFF_LAST_NS 1000000000u  /* 1 s: thousands of clients of a dead node must not be a load */
 #define TAKEOVER_PAUSE_NS 100000000u /* but as long as the node's other process may be taking over, which it does within seconds */
 #define TAKEOVER_ATTEMPTS 64u
+#define REFUSED_USER_ATTEMPTS 4u     /* limits the pause after a refused Impersonate to 80 ms, since the next call waits that long for its error */
 #define HEAD_START_NS 100000000u     /* of the first address before the other process is tried, too */
 #define SCOUT_ATTEMPT_NS 500000000u  /* a scout's patience grows by so much with each attempt: one that is lost on the way must not cost seconds */
 
@@ -269,7 +270,8 @@ bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
     case HELLO_ACCEPTED:
         if (is_hello && !grid->discovery)
             take_offers(conn, response->full->hello);
-        if (is_hello && grid->impersonation)
+        conn->connecting.impersonating = is_hello && grid->impersonation;
+        if (conn->connecting.impersonating)
             hello_send_impersonate(conn);
         else
             conn_ready(conn);
@@ -399,13 +401,15 @@ void conn_refused(struct conn *conn, const struct err *why)
         return;
     }
     /* A cached address may have come to another node since, unless the node has just identified itself in its response to Hello. */
-    if (conn->connecting.route.cached && !(conn->state == CONN_HELLO && conn->connecting.impersonating)) {
+    if (conn->connecting.route.cached && !conn->connecting.impersonating) {
         route_record_failure(conn->queue->grid, conn->node, false);
         conn_attempt_failed(conn, why);
         return;
     }
     struct err copy = *why;
     MC_ASSERT(conn->under_way == 0);
+    if (conn->connecting.impersonating && conn->connecting.attempts > REFUSED_USER_ATTEMPTS)
+        conn->connecting.attempts = REFUSED_USER_ATTEMPTS;
     conn_disconnect(conn);
     conn->connecting.last_error = copy;
     plan_retry(conn);

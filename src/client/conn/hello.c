@@ -38,7 +38,6 @@ void hello_send(struct conn *conn, uint64_t unix_key)
     request.timeout_ms = grid->connect_timeout_ms;
     request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
     request.hello = &hello;
-    conn->connecting.impersonating = false;
     conn_send_first(conn, &request);
 }
 
@@ -120,7 +119,6 @@ void hello_send_impersonate(struct conn *conn)
     request.id = ID_HELLO;
     request.op_case = MCOMP__V1__REQUEST__OP_IMPERSONATE;
     request.impersonate = &impersonate;
-    conn->connecting.impersonating = true;
     conn_send_first(conn, &request);
 }
 

@@ -215,6 +215,7 @@ class Rights(unittest.TestCase):
                 connection.receive()
 
     def test_a_gateway_has_the_rights_of_its_user_but_cannot_administer(self) -> None:
+        self.addCleanup(lambda: self.connect("root").call("write", address=FAR, data=bytes(8)))
         for who in sorted(EVERYBODY - NODES):
             for connection, table in zip(self.impersonate(who), (SERVER, SNAPSHOTS)):
                 for operation, (fields, allowed) in table.items():
@@ -250,7 +251,7 @@ class Rights(unittest.TestCase):
 
     def test_a_gateway_cannot_decide_for_other_users(self) -> None:
         """A node may, by naming the owner."""
-        _, name = self.prepare("keeper", os.urandom(16), {"writes": [DATA]})
+        _, name = self.prepare("keeper", os.urandom(16), {"writes": [{"address": FAR, "data": bytes(8)}]})
         owner = int.from_bytes(hashlib.sha256(b"user keeper").digest()[:8], "little") | 1
         self.assertEqual(self.impersonate("ana")[0].call("decide", id=name, owner=owner)["transaction"]["outcome"], 4)  # no such session
         self.assertEqual(self.impersonate("keeper")[0].call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
