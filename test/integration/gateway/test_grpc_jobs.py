@@ -1,16 +1,19 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The job methods of the gRPC API."""
+import base64
 import contextlib
 import itertools
 import json
 import math
+import re
 import signal
 import zlib
 
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
+from lib.snapshots import crc32c
 from lib.waiting import wait_until, with_growing_time_outs
 from lib.wire import Connection
 
@@ -26,6 +29,16 @@ def text(value):
 
 def seconds(duration):
     return int(duration[:-2]) / 1000 if duration.endswith("ms") else int(duration[:-1])
+
+
+def with_queue_id_of(old, new):
+    """Returns the token of job `new`, as if it were in the queue of job `old`. The leases of two queues match like this only by chance."""
+    def split(job):
+        body = base64.urlsafe_b64decode(job.job_token + "==")[:-4]
+        end = re.compile(b"[\0-\x7f]").search(body, 2 + len(job.queue)).end()  # of the first varint after the name
+        return body[:end], body[end:]
+    body = split(old)[0] + split(new)[1]
+    return base64.urlsafe_b64encode(body + crc32c(body).to_bytes(4, "little")).rstrip(b"=").decode()
 
 
 class JobsCase(GatewayCase):
@@ -281,6 +294,7 @@ class Methods(JobsCase):
         self.assertTrue(self.other.RenewJob(job_token=old.job_token).renewed)
         new = replace_queue()
         self.assertEqual((new.id, new.attempts), (old.id, old.attempts))
+        old.job_token = with_queue_id_of(old, new)
         for client in self.other, self.client:  # the first still has the old queue in its cache
             self.assertFalse(client.RenewJob(job_token=old.job_token).renewed)
             self.assertFalse(client.RetryJob(job_token=old.job_token).returned)
