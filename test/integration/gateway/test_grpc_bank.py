@@ -4,6 +4,7 @@
 import contextlib
 import os
 import random
+import signal
 import struct
 import threading
 import unittest
@@ -163,12 +164,23 @@ class Kills(unittest.TestCase):
     def test_bank_is_exact_while_nodes_are_killed(self):
         rng = random.Random(SEED)
         with Grid(nodes=4, segment_size="16MiB") as grid, Bank(grid) as bank:
-            for _ in range(case.scale(30, 6)):
+            def run_round():
+                """A kill at a random instant seldom loses a response. So calls first pile up behind a paused node, and go on when their gateway hangs."""
+                paused, killed = rng.sample(range(grid.nodes), 2)
+                grid.servers[paused].kill(signal.SIGSTOP)
+                idle(rng.random() / 10)
+                grid.servers[killed].kill(signal.SIGSTOP)
+                grid.servers[paused].kill(signal.SIGCONT)
+                idle(rng.random() / 20)
+                grid.kill(killed)
+                grid.restart(killed)
                 bank.wait_for_transfers()
-                node = rng.randrange(grid.nodes)
-                grid.kill(node)
-                grid.restart(node)
+                return bank.total("duplicates")
+
             bank.wait_for_transfers()
+            for _ in range(case.scale(30, 6) - 1):
+                run_round()
+            wait_until(run_round, what="a transfer whose response is lost")
 
 
 class Topology(unittest.TestCase):
