@@ -21,7 +21,7 @@ SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 TELLERS, TRANSFERS_PER_ROUND = 8, 40
 KEYS, REGIONS = 24, 3  # accounts 0 to KEYS - 1 are in a dictionary, and each of the others is a region on another node
 ACCOUNTS = KEYS + REGIONS
-ATTEMPT_S = 20
+FIRST_ATTEMPT_S, LONGEST_ATTEMPT_S = 1, 30
 TRANSIENT = (Status.UNAVAILABLE, Status.UNKNOWN, Status.DEADLINE_EXCEEDED, Status.ABORTED, Status.RESOURCE_EXHAUSTED)
 
 
@@ -47,7 +47,7 @@ class Gateways:
 
     def call(self, rng, method, port=None, **fields):
         """Repeats a call until it has an answer: at this port, or each time at another gateway."""
-        request, last = getattr(api, f"{method}Request")(**fields), None
+        last, errors = None, []
 
         def attempt():
             nonlocal last
@@ -55,13 +55,18 @@ class Gateways:
             with self.lock:
                 client = self.clients[last] = self.clients.get(last) or Client(self.grid, port=last)
             try:
-                return [client.stub(method)(request, timeout=ATTEMPT_S)]
+                # Client waits for the connection. grpcio makes progress with a TLS handshake only while some call waits.
+                return [getattr(client, method)(timeout=min(FIRST_ATTEMPT_S << len(errors), LONGEST_ATTEMPT_S), **fields)]
             except grpc.RpcError as error:
                 if error.code() not in TRANSIENT:
                     raise
                 self.retries += 1
+                errors.append(f"port {last}: {error.code().name}: {error.details()}")
                 return None
-        return wait_until(attempt, what=f"an answer to {method}")[0]
+        try:
+            return wait_until(attempt, what=f"an answer to {method}")[0]
+        except AssertionError as error:
+            raise AssertionError(f"{error}; the last attempts: {errors[-5:]}") from None
 
 
 class Teller(threading.Thread):

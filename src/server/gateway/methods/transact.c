@@ -23,7 +23,7 @@
 
 /* ---- the record ----
  *
- * Stored data, which all later releases must read. It is a value of type `data`; see "Idempotency records" in docs/internals/gateway.md. */
+ * Stored data, which all later releases must read. It is a value of type `data`; see "Transactions and batches" in docs/internals/gateway.md. */
 
 #define RECORD_MAGIC "mcomp-tx"
 #define RECORD_VERSION 1u
