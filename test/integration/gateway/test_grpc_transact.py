@@ -5,7 +5,6 @@ import contextlib
 import itertools
 import signal
 import struct
-import unittest
 
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
@@ -367,7 +366,7 @@ class Batch(SharedGrid):
                (op("delete", dictionary=name, key="k", return_previous=True), Status.INVALID_ARGUMENT, "return_previous"),
                (op("increment", dictionary=name, key="k", integer=1), Status.FAILED_PRECONDITION, "not an integer"),
                (op("fetch_add", region="nowhere"), Status.NOT_FOUND, "nowhere"), (op("fetch_add", delta=1), Status.INVALID_ARGUMENT, "^(?!operations)"),
-               (op("read", region=region, length=2**31 - 1), Status.INVALID_ARGUMENT, "")]
+               (op("read", region=region, length=2**31 - 1), Status.INVALID_ARGUMENT, "use several calls")]
         results = self.client.Batch(operations=[*(row[0] for row in good + bad), op("put_job", queue=name, value="next")]).results
         self.assertEqual(list(results[:len(good)]), [api.OperationResult(**expected) for _, expected in good])
         for result, (_, status, text) in zip(results[len(good):], bad):
