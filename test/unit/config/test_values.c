@@ -271,6 +271,7 @@ static void print_says_everything(void **state)
         "server.stall_timeout     1500 ms\n"
         "server.max_buffers       256 MiB (268435456 bytes)\n"
         "server.metrics_port      0 (none)\n"
+        "server.grpc              true\n"
         "snapshot.interval        0 (only on request)\n"
         "snapshot.directory       snapshots\n"
         "snapshot.keep            5\n"
