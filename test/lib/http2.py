@@ -102,6 +102,7 @@ class Http2:
         return self
 
     def __exit__(self, *_):
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # TIME_WAIT would keep its port from other tests
         self.socket.close()
         nghttp2.nghttp2_hd_inflate_del(self.decoder)
 
