@@ -146,6 +146,7 @@ class Transact(SharedGrid):
             return token and transact(token).committed and token
         token = wait_until(commit_with_lock)
         self.client.ReleaseLock(lock_token=token)
+        wait_until(lambda: not transact(token).committed)  # A prepared transaction on the lock delays the release.
         self.assert_failed(transact(token), 1, Reason.REASON_LOCK_LOST)
 
     def test_operations_on_a_new_dictionary_see_only_those_before_them(self):
