@@ -216,7 +216,7 @@ static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes
     return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
 }
 
-/** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then on. */
+/** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then on if that helps. */
 static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
 {
     const struct migration_part *part = growth->part;
@@ -233,6 +233,8 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
         if (status == MCOMP_OK)
             return migration_fail(growth->context, MCOMP_ABORTED, "its parts have just got their ranges");
     } else if (status == MCOMP_RESOURCE_EXHAUSTED) {
+        if (!split_would_spread(growth->context, part)) /* One half would be as full as before, and be split again. */
+            return is_full ? grow(growth, true) : migration_fail(growth->context, MCOMP_CANCELLED, "a split would not spread its long values");
         status = split_or_lengthen(growth, part_bytes, is_full);
     }
     if (status != MCOMP_RESOURCE_EXHAUSTED && status != MCOMP_FAILED_PRECONDITION)

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "core/regions/reserve.h"
+#include "core/structures/dict_long.h"
 #include "server/migration/peers.h"
 #include "server/migration/update.h"
 #include "server/structures/dict_lookup.h"
@@ -17,6 +18,7 @@
 #define PLACES_MAX (2 * REGION_DICT_PARTS_MAX)
 #define SAMPLED_BLOCKS 64u
 #define FILLED_PERCENT 60u
+#define DIVISIBLE_PERCENT 50u
 
 static uint32_t count_nodes(const struct region_directory *directory)
 {
@@ -32,7 +34,42 @@ uint64_t split_part_bytes(const struct region_directory *directory)
     return usable / (parts ? parts : 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
-bool split_is_well_filled(struct migration_context *context, const struct migration_part *part)
+/* ---- sampling ---- */
+
+/** Scratch space for a sample of a part's blocks. Too large for the stack. */
+struct sample {
+    uint8_t block[DICT_BLOCK_BYTES];
+    uint64_t owner[SAMPLED_BLOCKS * DICT_BLOCK_PIECES_MAX]; /* for each piece, the hash of its key */
+    uint32_t pieces;
+};
+
+static void add_owner(void *arg, const struct dict_piece *piece)
+{
+    struct sample *sample = arg;
+    if (sample->pieces < SAMPLED_BLOCKS * DICT_BLOCK_PIECES_MAX) /* Only damaged blocks have more. */
+        sample->owner[sample->pieces++] = piece->owner;
+}
+
+static int compare_owners(const void *a, const void *b)
+{
+    uint64_t one = *(const uint64_t *)a, other = *(const uint64_t *)b;
+    return one < other ? -1 : one > other;
+}
+
+/** Returns about how many bytes of the sample belong to the key with the most pieces, including its values that are being written or were replaced. */
+static uint64_t count_largest_key(struct sample *sample)
+{
+    uint64_t most = 0, run = 0;
+    qsort(sample->owner, sample->pieces, sizeof *sample->owner, compare_owners);
+    for (uint32_t i = 0; i < sample->pieces; i++) {
+        run = i > 0 && sample->owner[i] == sample->owner[i - 1] ? run + 1 : 1;
+        most = run > most ? run : most;
+    }
+    return most * DICT_PIECE_BYTES;
+}
+
+/** Returns true if live entries take this much of the part, judging by a sample of its blocks. */
+static bool is_filled_to(struct migration_context *context, const struct migration_part *part, uint32_t percent, bool omits_largest_key)
 {
     const struct executor reader = {.node = context->node, .may_sleep = true}; /* Reads need no writer's slot. */
     const struct structure_ref structure = {.offset = part->offset, .length = part->entry.info.bytes};
@@ -40,17 +77,32 @@ bool split_is_well_filled(struct migration_context *context, const struct migrat
     struct copy_source source = {&reader, part->offset, SEGMENT_DONE};
     struct structure_usage usage = {0};
     struct structure_time time;
-    uint8_t *copy = malloc(DICT_BLOCK_BYTES);
+    struct sample *sample = calloc(1, sizeof *sample);
     uint32_t samples = dict->used < SAMPLED_BLOCKS ? dict->used : SAMPLED_BLOCKS, counted = 0;
-    if (copy && structure_clock_read(&reader, &structure, &time) == SEGMENT_DONE) {
+    if (sample && structure_clock_read(&reader, &structure, &time) == SEGMENT_DONE) {
         const struct structure_count_time when = {.now_us = time.now_us, .may_expire = !time.is_unused};
-        for (uint32_t i = 0; i < samples; i++)
-            counted += structure_count_block((struct structure_source){copy_source_read, &source}, dict, (uint32_t)((uint64_t)i * dict->used / samples), &when,
-                                             copy, &usage) == STRUCTURE_OK;
+        for (uint32_t i = 0; i < samples; i++) {
+            uint32_t block = (uint32_t)((uint64_t)i * dict->used / samples);
+            if (omits_largest_key && (!copy_source_read(&source, dict_block_offset(dict, block), DICT_BLOCK_BYTES, sample->block) ||
+                                      dict_for_each_piece(sample->block, add_owner, sample) != DICT_DONE))
+                continue;
+            counted += structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, sample->block, &usage) == STRUCTURE_OK;
+        }
     }
-    free(copy);
+    uint64_t omitted = sample ? count_largest_key(sample) : 0;
+    free(sample);
     structure_finish_count(dict, &usage);
-    return counted > 0 && usage.used_bytes / counted * dict->used >= usage.room_bytes / 100 * FILLED_PERCENT;
+    return counted > 0 && usage.used_bytes > omitted && (usage.used_bytes - omitted) / counted * dict->used >= usage.room_bytes / 100 * percent;
+}
+
+bool split_is_well_filled(struct migration_context *context, const struct migration_part *part)
+{
+    return is_filled_to(context, part, FILLED_PERCENT, false);
+}
+
+bool split_would_spread(struct migration_context *context, const struct migration_part *part)
+{
+    return !part->dict.has_pieces || is_filled_to(context, part, DIVISIBLE_PERCENT, true);
 }
 
 /* ---- giving the parts their ranges ---- */

@@ -12,6 +12,9 @@ uint64_t split_part_bytes(const struct region_directory *directory);
 /** Returns true if live entries take most of the part, judging by a sample of its blocks. */
 bool split_is_well_filled(struct migration_context *context, const struct migration_part *part);
 
+/** Returns false if the part's space goes to what no split can divide: the long values of one key, or those of a step that did not fit. */
+bool split_would_spread(struct migration_context *context, const struct migration_part *part);
+
 /** Returns true if the part is one of several that have no hash ranges yet. It can then neither be split nor leave its node. */
 bool split_needs_ranges(const struct migration_part *part);
 

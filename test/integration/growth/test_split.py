@@ -14,6 +14,7 @@ from unittest import mock
 from lib import case, snapshots
 from lib.grid import neighbours, program
 from lib.memory_loss import lose_memory
+from lib.python_client import mcomp
 from lib.splitting import (
     GIB,
     IN_USE,
@@ -133,6 +134,18 @@ class Splitting(SplitTestCase):
         state = status(grid, "long")
         self.assertGreater(state["parts"], 3)
         self.assertLess(state["used_bytes"], result["payload"] * 1.2)
+
+    def test_a_part_that_one_key_fills_gets_longer_instead_of_being_split(self):
+        grid = self.open(32 * MIB)  # Parts are split at about 2 MiB, which is too little for an old and a new value of 1 MiB.
+        with mcomp.Grid(grid.config) as client:
+            values = client.dict("big")
+            values.put("small", b"1")
+            for letter in b"abc":
+                values.put("big", bytes([letter]) * MIB)
+            self.assertEqual((values.get("small"), values.get("big")), (b"1", b"c" * MIB))
+        parts = parts_of(grid, "big")
+        self.assertEqual(len(parts), 1)
+        self.assertLess(parts[0].length, 5 * MIB)
 
     def test_a_dictionary_that_began_on_several_nodes(self):
         grid = self.open(16 * MIB)
