@@ -59,12 +59,14 @@ def sanitized():
 
 
 class Port:
-    """A port of 127.0.0.1 that is ours until close(): bound and never listening, so that only a server that is told it can listen there."""
+    """A port of 127.0.0.1 that is ours until close(): bound and never listening, so that only a server that is told it can listen there.
 
-    def __init__(self):
+    A server that listens on 0.0.0.0 needs a port of that `host`: another test's connection from 127.0.0.2 may be using one that is free on 127.0.0.1."""
+
+    def __init__(self, host="127.0.0.1"):
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        self.socket.bind(("127.0.0.1", 0))
+        self.socket.bind((host, 0))
         self.number = self.socket.getsockname()[1]
 
     def close(self):

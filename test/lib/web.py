@@ -16,7 +16,7 @@ class Web:
     """An `mcomp web` process for a grid, and an HTTP client for it."""
 
     def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
-        self.port, self.owns_port = port or Port(), not port
+        self.port, self.owns_port = port or Port(host), not port
         self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
                                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(environment or {})})
         self.address = self.process.stdout.readline().strip()

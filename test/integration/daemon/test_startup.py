@@ -189,7 +189,8 @@ class Life(unittest.TestCase):
                 self.assertRegex(line, LOG_LINE)
 
     def test_listens_where_it_is_told_instead_of_at_the_nodes_address(self):
-        with Grid(start=False, snapd=True) as grid, contextlib.closing(Port()) as server_port, contextlib.closing(Port()) as snapd_port:
+        server_port, snapd_port = (self.enterContext(contextlib.closing(Port("0.0.0.0"))) for _ in range(2))
+        with Grid(start=False, snapd=True) as grid:
             for port, launch in ((server_port, grid.launch), (snapd_port, grid.launch_snapd)):
                 daemon = launch(0, ["--listen", f"0.0.0.0:{port.number}"])
                 daemon.wait_notice("READY=1")
