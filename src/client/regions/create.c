@@ -158,13 +158,15 @@ static enum mcomp_status check_in_place_range(const struct create_context *conte
 static enum mcomp_status report_no_space(const struct create_context *context, bool is_full)
 {
     const char *hint = context->used_count ? " (bytes that are not zero count as in use, also where they have no name)" : "";
+    bool is_structure = region_is_structure_name(context->entry.info.name); /* the library chooses its node, and tries them all */
     char size[UNITS_TEXT_BYTES];
     struct err err;
     if (is_full)
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the region directory is full: drop one that is not needed, or keep several things in one region");
     else if (context->spec.node != MCOMP_NO_NODE)
-        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no %s in a row that are free%s: try another node, or drop a region",
-                      context->spec.node, units_format_bytes(context->entry.info.bytes, size), hint);
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no %s in a row that are free%s: %s", context->spec.node,
+                      units_format_bytes(context->entry.info.bytes, size), hint,
+                      is_structure ? "drop a region or structure that is not needed, or add a node" : "try another node, or drop a region");
     else
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the grid has no %s in a row that are free%s: drop a region that is not needed",
                       units_format_bytes(context->entry.info.bytes, size),

@@ -14,6 +14,7 @@
 #include "base/text.h"
 #include "client/regions/range.h"
 #include "client/structures/open.h"
+#include "core/regions/format.h"
 #include "server/gateway/rpc_internal.h"
 
 #define CACHED_MAX 1024u /* resources of each user, besides those that calls are using */
@@ -119,6 +120,14 @@ enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryDa
     text_escape(shown, sizeof shown, (const char *)name.data, name.len);
     return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/'%s", shown,
                    kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "");
+}
+
+enum mcomp_status resource_check_unreserved(const char *name, struct err *err)
+{
+    if (!region_is_structure_name(name))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "names that begin with %.*s are reserved for the regions of dictionaries, queues and logs: choose another name",
+                   (int)strcspn(name, "/") + 1, name);
 }
 
 /* ---- lookups, on a worker thread ---- */

@@ -46,6 +46,9 @@ bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);
 /** Checks a name, and copies it as a C string. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err);
 
+/** Checks that a region or lock would not take the name of a structure's region, which would make that structure unusable. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status resource_check_unreserved(const char *name, struct err *err);
+
 /** Opens a dictionary or a cache, whichever has this name, bypassing the gateway's cache. Blocks, so it is for worker threads. */
 MUST_CHECK enum mcomp_status resource_open_dictionary(struct mcomp *grid, const char *name, bool create, struct mcomp_dict **dict, uint32_t timeout_ms,
                                                       struct mcomp_error *error);

@@ -16,7 +16,7 @@
 #define TOKEN_TEXT_BYTES 464u
 
 /** These values are part of each token, and never change. */
-enum token_kind { TOKEN_JOB = 1, TOKEN_LOCK = 2, TOKEN_LOCK_WATCH = 3, TOKEN_DICTIONARY_PAGE = 4, TOKEN_JOB_PAGE = 5, TOKEN_SNAPSHOT_PAGE = 6 };
+enum token_kind { TOKEN_JOB = 1, TOKEN_LOCK = 2, TOKEN_LOCK_WATCH = 3, TOKEN_DICTIONARY_PAGE = 4, TOKEN_JOB_PAGE = 5, TOKEN_SNAPSHOT_PAGE = 6, TOKEN_LOG = 7 };
 
 struct token {
     enum token_kind kind;

@@ -211,6 +211,17 @@ class Resources(SharedGrid):
             self.assertEqual([self.other.DropResource(**{kind: "doomed"}).dropped for _ in range(2)], [True, False])
             self.assert_refused(Status.NOT_FOUND, f"there is no {kind} doomed", self.client.DescribeResource, **{kind: "doomed"})
 
+    def test_the_names_of_structures_are_reserved(self):
+        for name in ("dict/x", "jobs/x", "log/x", "dict-1/x"):
+            self.assert_refused(Status.INVALID_ARGUMENT, f"{name[:-1]} are reserved", self.client.CreateResource, name=name, size_bytes=64, region={})
+            self.assertFalse(self.client.DropResource(region=name).dropped)
+        for name, kind in (("dict-x/x", "region"), ("logs/x", "region"), ("log/x", "dictionary")):
+            self.create(name, kind, MIB)
+
+    def test_a_structure_that_fits_nowhere_has_a_remedy(self):
+        for kind in ("dictionary", "queue", "log"):
+            self.assert_refused(Status.RESOURCE_EXHAUSTED, "not needed, or add a node$", self.create, name="huge", kind=kind, size_bytes=3 * NODE)
+
     def test_refused_requests_leave_nothing_behind(self):
         for method in (self.client.CreateResource, self.client.DescribeResource, self.client.DropResource):
             self.assert_refused(Status.INVALID_ARGUMENT, "set one of region, dictionary, queue and log", method)

@@ -127,7 +127,7 @@ class Model(SharedGridCase):
         if old and old.value.WhichOneof("kind") != kind:
             self.assert_refused(Status.FAILED_PRECONDITION, f"not an? {kind}", client.Increment, **fields)
         elif not -2**63 <= total < 2**63:
-            self.assert_refused(Status.INVALID_ARGUMENT, "64 bits", client.Increment, **fields)
+            self.assert_refused(Status.OUT_OF_RANGE, "64 bits", client.Increment, **fields)
         elif not old and fields["if_present"]:
             self.assertFalse(client.Increment(**fields).HasField("value"))
         else:
@@ -205,8 +205,7 @@ class Dictionaries(SharedGridCase):
         for method, text, fields in (
                 ("Get", "no key", {"key": ""}), ("Get", "1025 bytes", {"key": "k" * 1025}), ("Delete", "both set", {"binary_key": b"k"}),
                 ("Put", "value is required", {}), ("Put", "value is required", {"value": api.Value()}),
-                ("Put", "at most one", {"value": ONE, "if_absent": True, "if_present": True}),
-                ("Put", "at most one", {"value": ONE, "if_absent": True, "if_version": 0}), ("Put", "not valid JSON", {"value": api.Value(json="{")}),
+                ("Put", "not valid JSON", {"value": api.Value(json="{")}),
                 ("Put", "1048577 bytes", {"value": api.Value(data=bytes(MIB + 1))}), ("Put", "^ttl_ms", {"value": ONE, "ttl_ms": 2**62}),
                 ("Put", "name", {"value": ONE, "dictionary": ""}), ("Put", "name", {"value": ONE, "dictionary": "invalid\0x"}),
                 ("SetTtl", "^ttl_ms", {"ttl_ms": 2**62}), ("Increment", "no delta", {}), ("Increment", "^initial_ttl_ms", {"real": 1, "initial_ttl_ms": 2**62}),
@@ -216,6 +215,16 @@ class Dictionaries(SharedGridCase):
                 self.assert_refused(Status.INVALID_ARGUMENT, text, getattr(self.client, method), **{**names, **fields})
         self.assert_refused(Status.INVALID_ARGUMENT, "both set", self.client.Scan, dictionary="invalid", prefix="a", binary_prefix=b"a")
         self.assertNotIn("dict/invalid", region_names(self.grid))
+
+    def test_a_condition_that_is_false_is_none(self):
+        for key in ("if_absent", "if_present"):
+            self.assertEqual(api.PutRequest(**{key: False}).WhichOneof("condition"), key)
+            for _ in range(2):
+                self.assertTrue(self.client.Put(dictionary="unconditional", key=key, value=ONE, **{key: False}).stored)
+
+    def test_an_overflow_is_out_of_range(self):
+        self.client.Increment(dictionary="overflow", key="k", integer=2**63 - 1)
+        self.assert_refused(Status.OUT_OF_RANGE, "64 bits", self.client.Increment, dictionary="overflow", key="k", integer=1)
 
     def test_values_of_one_mib(self):
         first, second = (api.Value(data=random.Random(seed).randbytes(MIB)) for seed in (1, 2))
@@ -266,6 +275,7 @@ class Dictionaries(SharedGridCase):
                 self.assertEqual((denied.allowed, denied.remaining), (False, 1))
                 self.assertAlmostEqual(denied.retry_after_ms, LONG_TTL_MS if strict else LONG_TTL_MS / 5, delta=HOUR_MS)
             self.assertEqual(self.client.Get(dictionary="limits", key=f"{strict}").entry.value.WhichOneof("kind"), "integer")
+            self.assert_refused(Status.FAILED_PRECONDITION, "holds a rate limiter", self.client.Increment, dictionary="limits", key=f"{strict}", integer=1)
             self.client.Delete(dictionary="limits", key=f"{strict}")
             self.assertEqual(self.client.RateLimit(permits=5, **fields), api.RateLimitResponse(allowed=True))
             self.client.Put(dictionary="limits", key=f"{strict}", value=ONE)
@@ -312,7 +322,8 @@ class Dictionaries(SharedGridCase):
         self.assertCountEqual([entry.key for entry in scan(self.clients, "pages")], keys)  # The second gateway still has the old location.
         self.assert_refused(Status.ABORTED, "replaced", self.client.Scan, **good)
         self.grid.mcomp("region", "drop", "dict/pages")
-        self.assertEqual(self.client.Scan(**good), api.ScanResponse())
+        self.assert_refused(Status.ABORTED, "dropped during the scan", self.client.Scan, **good)
+        self.assertEqual(self.client.Scan(dictionary="pages"), api.ScanResponse())
 
 
 class Growth(GatewayCase):

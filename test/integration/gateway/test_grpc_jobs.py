@@ -234,6 +234,10 @@ class Methods(JobsCase):
         fail_all()
         self.assertEqual(self.other.DeleteFailedJobs(queue=self.queue).deleted_count, count)
         self.assertEqual([job.id for job in self.listed()], [delayed])
+        self.other.DropResource(queue=self.queue)
+        for _ in range(2):  # The queue is missing, and then a new one.
+            self.assert_refused(Status.ABORTED, "dropped", self.client.ListJobs, queue=self.queue, page_token=token)
+            self.put()
 
     def test_invalid_requests_create_no_queue(self):
         self.put()

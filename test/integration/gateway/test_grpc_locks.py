@@ -214,6 +214,8 @@ class Methods(GatewayCase):
             refuse("lock is empty", method)
             for name in ("4096", "a\0b", "a" * 200):
                 refuse("not a valid name", method, lock=name)
+            for name in ("dict/x", "jobs/x", "log/x+8", "dict-1/x"):
+                refuse("are reserved", method, lock=name)
             refuse("multiple of 8", method, lock="a+4")
             self.assert_refused(Status.NOT_FOUND, "missing", method, lock="missing+4096")
         refuse("holder has 257 bytes", self.a.AcquireLock, lock="a", holder="x" * 257)

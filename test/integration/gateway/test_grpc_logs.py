@@ -3,6 +3,7 @@
 """The gRPC methods on event logs."""
 import json
 import signal
+import time
 
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api
@@ -21,6 +22,11 @@ def find_region(grid, name):
 
 def numbers(response):
     return [entry.number for entry in response.entries]
+
+
+def wait_for_a_later_time(entry):
+    """Entries with the same number are told apart by their times."""
+    wait_until(lambda: time.time() * 1000 > entry.time_ms + 20)
 
 
 def finish_poll(client, poll, **fields):
@@ -61,7 +67,7 @@ class Logs(GatewayCase):
         self.assert_refused(Status.INVALID_ARGUMENT, "60001 bytes", self.writer.AppendLog, log="missing", value=api.Value(data=bytes(60001)))
         self.assert_refused(Status.INVALID_ARGUMENT, "not valid JSON", self.writer.AppendLog, log="missing", value=api.Value(json=""))
         for wait_ms in (0, 100):
-            self.assertEqual(self.reader.ReadLog(log="missing", wait_ms=wait_ms), api.ReadLogResponse())
+            self.assertEqual(numbers(self.reader.ReadLog(log="missing", wait_ms=wait_ms)), [])
         self.assert_refused(Status.OUT_OF_RANGE, "does not exist", self.reader.ReadLog, log="missing", after=1, wait_ms=WAIT_MS)
         self.assertIsNone(find_region(self.grid, "log/missing"))
 
@@ -76,7 +82,7 @@ class Logs(GatewayCase):
     def test_an_append_wakes_all_readers_that_were_not_cancelled(self):
         for after in (0, 1):  # At first the log does not exist.
             polls = [self.reader.start("ReadLog", log="followed", after=after, wait_ms=WAIT_MS) for _ in range(100)]
-            self.assertEqual(self.reader.ReadLog(log="followed", after=after, wait_ms=1100), api.ReadLogResponse())  # This takes several requests.
+            self.assertEqual(numbers(self.reader.ReadLog(log="followed", after=after, wait_ms=1100)), [])  # This takes several requests.
             for poll in polls[::2]:
                 poll.cancel()
             self.writer.AppendLog(log="followed", value=ONE)
@@ -97,6 +103,49 @@ class Logs(GatewayCase):
         self.assertEqual(self.writer.AppendLog(log="dropped", value=api.Value(text="new")).number, 1)
         self.assertEqual([entry.value.text for entry in self.reader.ReadLog(log="dropped").entries], ["new"])
 
+    def test_a_read_token_continues_at_any_gateway(self):
+        token = self.reader.ReadLog(log="token").read_token  # The log does not exist yet.
+        self.assertTrue(token)
+        for _ in range(3):
+            self.writer.AppendLog(log="token", value=ONE)
+        for client, expected in ((self.writer, [1, 2]), (self.reader, [3]), (self.writer, []), (self.reader, [])):
+            response = client.ReadLog(log="token", read_token=token, max_entries=2)
+            self.assertEqual(numbers(response), expected)
+            token = response.read_token
+        self.writer.AppendLog(log="token", value=ONE)
+        self.assertEqual(numbers(self.reader.ReadLog(log="token", read_token=token)), [4])
+        self.assert_refused(Status.INVALID_ARGUMENT, "both set", self.reader.ReadLog, log="token", read_token=token, after=3)
+        for log, bad in (("other", token), ("", token), ("token", token[:-1])):
+            self.assert_refused(Status.INVALID_ARGUMENT, "^read_token is not", self.reader.ReadLog, log=log, read_token=bad)
+
+    def test_a_read_token_detects_a_recreated_log(self):
+        self.writer.AppendLog(log="again", value=ONE)
+        first = self.reader.ReadLog(log="again")
+        starts = ({"after": 1}, {"read_token": first.read_token})
+        empty = [self.reader.ReadLog(log="again", wait_ms=wait_ms, **start) for wait_ms in (0, 50) for start in starts]
+        wait_for_a_later_time(first.entries[0])
+        self.writer.DropResource(log="again")
+        for text in ("does not exist", "dropped or restored", "dropped or restored"):  # The new log has 0, 1 and 2 entries.
+            for response in (first, *empty):
+                self.assert_refused(Status.OUT_OF_RANGE, text, self.reader.ReadLog, log="again", read_token=response.read_token, wait_ms=WAIT_MS)
+            self.writer.AppendLog(log="again", value=ONE)
+
+
+class Restores(GatewayCase):
+    def test_a_read_token_detects_that_its_entry_was_lost(self):
+        with Grid(snapd=True, segment_size=8 * MIB) as grid, Client(grid) as client:
+            client.AppendLog(log="events", value=ONE)
+            kept = client.ReadLog(log="events")
+            grid.mcomp("snapshot", "now")
+            client.AppendLog(log="events", value=ONE)
+            lost = client.ReadLog(log="events", read_token=kept.read_token)
+            wait_for_a_later_time(lost.entries[0])
+            grid.mcomp("snapshot", "restore", "--yes", "newest")
+            for _ in range(2):
+                client.AppendLog(log="events", value=ONE)
+            self.assert_refused(Status.OUT_OF_RANGE, "dropped or restored", client.ReadLog, log="events", read_token=lost.read_token)
+            self.assertEqual(numbers(client.ReadLog(log="events", read_token=kept.read_token)), [2, 3])
+
 
 class Restarts(GatewayCase):
     def setUp(self):
@@ -115,7 +164,7 @@ class Restarts(GatewayCase):
             polls = [self.start_poll(), self.start_poll("missing", 0)]
             self.grid.kill(1 - self.log_node, signal.SIGTERM)
             self.grid.start(1 - self.log_node)
-            return all(not poll.exception() and poll.result() == api.ReadLogResponse() for poll in polls)
+            return all(not poll.exception() and poll.result().read_token and not poll.result().entries for poll in polls)
         self.assertTrue(any(ends_empty() for _ in range(5)))  # A shutdown waits only briefly for its calls, so a slow machine may fail one.
 
     def test_a_wait_does_not_fail_if_the_node_of_the_log_is_killed(self):

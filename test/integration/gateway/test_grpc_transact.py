@@ -2,19 +2,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Transact, idempotency keys and Batch, through a stock gRPC client."""
 import contextlib
+import hashlib
 import itertools
 import signal
 import struct
 
 from lib import case
-from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
+from lib.gateway import SERVICE, Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
 SEGMENT = 96 * MIB
 Reason = api.FailedCondition
-COMMITTED_RECORD = b"mcomp-tx\x01\x01\x00\x00\x00\x00\x00"
+COMMITTED_HEADER = b"mcomp-tx\x01\x01\x00\x00\x00\x00\x00"
+COMMITTED_RECORD = COMMITTED_HEADER + bytes(16)
 
 
 def op(kind, **fields):
@@ -26,6 +28,10 @@ def op(kind, **fields):
 
 def word(number):
     return struct.pack("<q", number)
+
+
+def fingerprint(*operations):
+    return hashlib.sha256(api.TransactRequest(operations=operations).SerializeToString()).digest()[:16]
 
 
 def code_of(result):
@@ -170,13 +176,15 @@ class Transact(SharedGrid):
                 (Status.INVALID_ARGUMENT, "period", op("put_job", queue=name, value="v", dedup_key="k", period_ms=1000)),
                 (Status.INVALID_ARGUMENT, "spans nodes", op("fetch_add", address=SEGMENT - 4, delta=1)),
                 (Status.FAILED_PRECONDITION, "not a number", op("increment", dictionary=name, key="text", integer=1)),
-                (Status.INVALID_ARGUMENT, "64 bits", op("increment", dictionary=name, key="large", integer=1))]:
+                (Status.OUT_OF_RANGE, "64 bits", op("increment", dictionary=name, key="large", integer=1))]:
             with self.subTest(bad):
                 self.assert_refused(status, rf"^operations\[1\]: .*{text}", self.client.Transact, operations=[increment, bad])
         for status, text, bad in [
                 (Status.NOT_FOUND, "nowhere", [op("read", region="nowhere", length=1)]),
                 (Status.OUT_OF_RANGE, region, [op("read", region=region, offset=4096, length=1)]),
-                (Status.INVALID_ARGUMENT, "overlap", [op("write", region=region, data=b"12345"), op("fetch_add", region=region, offset=4)]),
+                (Status.INVALID_ARGUMENT, r"^operations\[4\]: .*overlap .*operations\[3\]",
+                 [op("read", region=region, length=16), op("write", region=region, offset=12, data=b"x"), op("write", region=region, data=b"12345"),
+                  op("fetch_add", region=region, offset=4)]),
                 (Status.INVALID_ARGUMENT, "at most 99", [increment] * 99), (Status.INVALID_ARGUMENT, "at most 400", [op("read", address=0, length=1)] * 401),
                 (Status.INVALID_ARGUMENT, "at most 99", [increment] * 1000),
                 (Status.INVALID_ARGUMENT, "reads 4194304 bytes", [op("read", address=node * SEGMENT, length=2 * MIB) for node in range(2)])]:
@@ -238,13 +246,31 @@ class IdempotencyKeys(SharedGrid):
         operations = [op("check_key", dictionary=self.data, key="n"), self.increment, op("fetch_add", region=region, delta=1)]
         self.commit(*operations, idempotency_key=self.key)
         self.assert_duplicate(*operations)
-        self.assert_duplicate(self.increment)
-        self.assert_duplicate(api.Operation())
         self.assertEqual(self.integer(self.data), 1)
         self.client.Put(dictionary=self.data, key="n", value={"text": "no number"})
-        self.assert_duplicate(self.increment)
+        self.assert_duplicate(*operations)
         self.client.DropResource(region=region)
         self.assert_duplicate(*operations)
+
+    def test_a_key_is_refused_for_other_operations(self):
+        other, failing = op("increment", dictionary=self.data, key="n", integer=2), op("check_key", dictionary=self.data, key="none", version=1)
+        for first in (self.increment, failing):
+            key = {**self.key, "key": first.WhichOneof("kind")}
+            committed = self.client.Transact(operations=[first], idempotency_key=key).committed
+            for operations in ([other], [first, first], [], [api.Operation()]):
+                self.assert_refused(Status.FAILED_PRECONDITION, "other operations: use a new key", self.other.Transact, operations=operations,
+                                    idempotency_key=key)
+            retry = self.other.Transact(operations=[first], idempotency_key={**key, "ttl_ms": 3600_000})
+            self.assertEqual((retry.duplicate, retry.committed), (True, committed))
+        self.assertEqual(self.integer(self.data), 1)
+
+    def test_a_retry_may_be_encoded_differently(self):
+        self.commit(self.increment, idempotency_key=self.key)
+        parts = (op("increment", integer=1), op("increment", key="n"), op("increment", dictionary=self.data))  # A parser merges them.
+        operation = b"".join(part.SerializeToString() for part in parts) + b"\x3a\x02\x30\x00"  # initial_ttl_ms = 0
+        request = api.TransactRequest(idempotency_key=self.key).SerializeToString() + bytes([0x0a, len(operation)]) + operation
+        transact = self.other.channel.unary_unary(f"/{SERVICE.full_name}/Transact", None, api.TransactResponse.FromString)
+        self.assertEqual(transact(request, timeout=PATIENCE_S, wait_for_ready=True), api.TransactResponse(committed=True, duplicate=True))
 
     def test_a_failed_condition_is_final(self):
         region = self.region()
@@ -286,11 +312,12 @@ class IdempotencyKeys(SharedGrid):
 
     def test_the_stored_format_never_changes(self):
         self.commit(self.increment, idempotency_key=self.key)
-        self.assertEqual(self.other.Get(**self.key).entry.value.data, COMMITTED_RECORD)
+        self.assertEqual(self.other.Get(**self.key).entry.value.data, COMMITTED_HEADER + fingerprint(self.increment))
         failing = {**self.key, "key": "failing"}
-        self.client.Transact(operations=[self.increment, op("check_bytes", region=self.region(), expected=b"ab")], idempotency_key=failing)
-        self.assertEqual(self.other.Get(**failing).entry.value.data, b"mcomp-tx\x01\x00\x04\x01\x00\x00\x00\x00\x00")
-        self.client.Put(**self.key, value={"data": b"mcomp-tx\x01\x00\x04\x02\x01\x00\x00abc"})
+        operations = [self.increment, op("check_bytes", region=self.region(), expected=b"ab")]
+        self.client.Transact(operations=operations, idempotency_key=failing)
+        self.assertEqual(self.other.Get(**failing).entry.value.data, b"mcomp-tx\x01\x00\x04\x01\x00\x00\x00" + fingerprint(*operations) + bytes(2))
+        self.client.Put(**self.key, value={"data": b"mcomp-tx\x01\x00\x04\x02\x01\x00\x00" + fingerprint() + b"abc"})
         self.assert_failed(self.client.Transact(idempotency_key=self.key), 258, Reason.REASON_BYTES_MISMATCH, b"abc", duplicate=True)
 
     def test_a_foreign_value_is_an_error_and_is_left_alone(self):

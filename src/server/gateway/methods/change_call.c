@@ -23,11 +23,12 @@ static void finish_refused(struct change_call *call, const struct dict_completio
         if (step->kind == WIRE_STEP_ALLOW || step->kind == WIRE_STEP_ALLOW_STRICT)
             rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION, "the key holds a value that is not a rate limiter: use another key, or delete it");
         else
-            rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION, "the key's value is not %s: use a delta of the value's type, or replace the value with Put",
+            rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION,
+                     "the key holds a rate limiter, or another value that is not %s: use another key or type of delta, or replace the value with Put",
                      step->value.type == WIRE_VALUE_REAL ? "a real" : "an integer");
         break;
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
-        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "the sum does not fit into 64 bits: use a smaller delta, or replace the value with Put");
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the sum does not fit into 64 bits: use a smaller delta, or replace the value with Put");
         break;
     default:
         rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION, "the node with the data refused the change for the unknown reason %d: upgrade all servers",

@@ -47,14 +47,12 @@ enum mcomp_status change_from_put(struct change *change, const struct mcomp *gri
                                                request->binary_key, err);
     if (status != MCOMP_OK)
         return status;
-    step->if_absent = request->if_absent;
-    step->if_present = request->if_present;
+    step->if_absent = request->condition_case == MCOMP__API__V1__PUT_REQUEST__CONDITION_IF_ABSENT && request->if_absent;
+    step->if_present = request->condition_case == MCOMP__API__V1__PUT_REQUEST__CONDITION_IF_PRESENT && request->if_present;
     step->has_version = request->condition_case == MCOMP__API__V1__PUT_REQUEST__CONDITION_IF_VERSION;
     step->version = step->has_version ? (uint64_t)request->if_version : 0;
     step->want_before = request->return_previous;
     change->creates = !step->if_present && step->version == 0;
-    if (step->if_absent + step->if_present + step->has_version > 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has several conditions: set at most one of if_absent, if_present and if_version");
     status = change_set_ttl(change, "ttl_ms", request->ttl_ms, err);
     return status == MCOMP_OK ? set_value(change, grid, request->value, err) : status;
 }

@@ -5,9 +5,12 @@
  *  interrupted, or loses the log's node. The caller's next call then reports a node that is still down.
  *
  *  A reader never creates a log: a mistyped name would take a sixteenth of a node, and readers would bring back a log that was dropped. It looks the name up
- *  again at intervals instead. */
+ *  again at intervals instead.
+ *
+ *  A read token has the number and the time of the reader's last entry. The node compares that time, and so notices if the number has been used again. */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "client/queue.h"
 #include "client/structures/structure_query.h"
@@ -15,6 +18,7 @@
 #include "server/gateway/methods/change_call.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/methods/values.h"
+#include "server/gateway/token.h"
 
 #define REQUEST_WAIT_MS 1000u /* An abandoned request stays at its node this long, and counts against the limits of the user's connection. */
 #define LOOKUP_PAUSE_MS_MIN 20u
@@ -38,6 +42,8 @@ void handle_append_log(struct rpc *rpc, const ProtobufCMessage *message)
 
 /* ---- ReadLog ---- */
 
+enum { POSITION_NUMBER, POSITION_TIME_MS }; /* numbers of a read token */
+
 struct read_call {
     struct rpc *rpc;
     const Mcomp__Api__V1__ReadLogRequest *request;
@@ -56,14 +62,47 @@ struct entry_message {
     Mcomp__Api__V1__Value value;
 };
 
-static void respond_empty(struct rpc *rpc)
+/** Sets call->after from the request. Returns false if it has failed the call. */
+static bool parse_position(struct read_call *call)
 {
-    Mcomp__Api__V1__ReadLogResponse response = MCOMP__API__V1__READ_LOG_RESPONSE__INIT;
-    rpc_respond(rpc, &response.base);
+    const Mcomp__Api__V1__ReadLogRequest *request = call->request;
+    ProtobufCBinaryData name = request->log;
+    struct token token;
+    call->after.number = (uint64_t)request->after;
+    if (request->read_token.len == 0)
+        return true;
+    if (request->after != 0) {
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "after and read_token are both set: set only read_token once you have one");
+        return false;
+    }
+    if (!token_parse(&token, TOKEN_LOG, request->read_token) || name.len == 0 ||
+        strlen(token.name) != name.len || memcmp(token.name, name.data, name.len) != 0) {
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "read_token is not from a ReadLog of this log: pass it unchanged, or leave it empty to start over");
+        return false;
+    }
+    call->after = (struct log_position){token.numbers[POSITION_NUMBER], token.numbers[POSITION_TIME_MS]};
+    return true;
 }
 
-static void respond_with_page(struct rpc *rpc, const struct log_page *page)
+/** Sends the response, with a token for continuing after `last`. */
+static void respond(const struct read_call *call, Mcomp__Api__V1__ReadLogResponse response, struct log_position last)
 {
+    struct token token = {.kind = TOKEN_LOG, .numbers = {[POSITION_NUMBER] = last.number, [POSITION_TIME_MS] = last.time_ms}};
+    char text[TOKEN_TEXT_BYTES];
+    memcpy(token.name, call->request->log.data, call->request->log.len); /* It has been looked up, so it is short enough. */
+    response.read_token = token_format(&token, text);
+    rpc_respond(call->rpc, &response.base);
+}
+
+static void respond_empty(const struct read_call *call)
+{
+    respond(call, (Mcomp__Api__V1__ReadLogResponse)MCOMP__API__V1__READ_LOG_RESPONSE__INIT, call->after);
+}
+
+static void respond_with_page(const struct read_call *call, const struct log_page *page)
+{
+    struct rpc *rpc = call->rpc;
+    const struct mcomp_log_entry *last = &page->entries[page->count - 1];
     Mcomp__Api__V1__ReadLogResponse response = MCOMP__API__V1__READ_LOG_RESPONSE__INIT;
     struct entry_message *messages = rpc_alloc_buffer(rpc, page->count * sizeof *messages);
     response.entries = rpc_alloc_buffer(rpc, page->count * sizeof(void *));
@@ -79,7 +118,7 @@ static void respond_with_page(struct rpc *rpc, const struct log_page *page)
         entry->value = value_to_message(&messages[i].value, &page->entries[i].value);
         response.entries[response.n_entries++] = entry;
     }
-    rpc_respond(rpc, &response.base);
+    respond(call, response, (struct log_position){last->number, last->time_ms});
 }
 
 /** Returns how much longer the call may wait. */
@@ -96,7 +135,7 @@ static void handle_error(struct read_call *call, const struct mcomp_completion *
     if (is_stale)
         resource_refresh(call->rpc, call->resource, false, request_entries, call);
     else if (call->is_waiting && (completion->status == MCOMP_CANCELLED || long_wait_is_outage(completion->status)))
-        respond_empty(call->rpc);
+        respond_empty(call);
     else
         rpc_fail_with(call->rpc, completion->error, MCOMP_NOT_DONE);
 }
@@ -110,10 +149,10 @@ static void on_page(void *arg, const struct mcomp_completion *completion)
     } else if (!page) {
         rpc_fail_no_memory(call->rpc);
     } else if (page->count > 0) {
-        respond_with_page(call->rpc, page);
+        respond_with_page(call, page);
     } else {
-        if (!call->is_waiting)
-            call->after.time_ms = page->after_time_ms; /* With it, the node notices if the log is replaced during the wait. */
+        if (!call->is_waiting && call->after.time_ms == 0)
+            call->after.time_ms = page->after_time_ms; /* With it, the node notices if the log is replaced from now on. */
         call->is_waiting = true;
         request_entries(call, call->resource);
     }
@@ -126,17 +165,17 @@ static void on_lookup_timer(struct ev_loop *loop UNUSED, ev_timer *timer, int ev
     if (wait_left_ms(call) > 0)
         resource_open(call->rpc, RESOURCE_LOG, call->request->log, false, request_entries, call);
     else
-        respond_empty(call->rpc);
+        respond_empty(call);
 }
 
 static void handle_missing_log(struct read_call *call)
 {
     uint64_t pause_ms = earlier(call->lookup_pause_ms, wait_left_ms(call));
     if (call->after.number > 0) {
-        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again with after = 0",
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again from the start",
                  call->after.number);
     } else if (pause_ms == 0) {
-        respond_empty(call->rpc);
+        respond_empty(call);
     } else {
         call->lookup_pause_ms = (uint32_t)earlier(UINT64_C(2) * call->lookup_pause_ms, LOOKUP_PAUSE_MS_MAX);
         ev_timer_set(&call->lookup, (double)pause_ms / 1000, 0);
@@ -156,7 +195,7 @@ static void request_entries(void *arg, struct resource *resource)
     }
     uint32_t timeout_ms = call->is_waiting ? wait_left_ms(call) : rpc_time_left_ms(rpc);
     if (timeout_ms == 0) {
-        respond_empty(rpc);
+        respond_empty(call);
         return;
     }
     log_query_init(&call->read, call->after, (uint32_t)call->request->max_entries, call->is_waiting ? (uint32_t)earlier(timeout_ms, REQUEST_WAIT_MS) : 0);
@@ -169,7 +208,7 @@ static void interrupt_wait(void *arg)
     struct read_call *call = arg;
     if (ev_is_active(&call->lookup)) {
         ev_timer_stop(rpc_loop(call->rpc), &call->lookup);
-        respond_empty(call->rpc);
+        respond_empty(call);
     } else if (call->is_waiting) {
         queue_interrupt_call(rpc_queue(call->rpc), call);
     }
@@ -187,7 +226,8 @@ void handle_read_log(struct rpc *rpc, const ProtobufCMessage *message)
     }
     call->rpc = rpc;
     call->request = request;
-    call->after.number = (uint64_t)request->after;
+    if (!parse_position(call))
+        return;
     call->until_ns = long_wait_deadline_ns(rpc_start_long_poll(rpc, (uint32_t)request->wait_ms));
     call->lookup_pause_ms = LOOKUP_PAUSE_MS_MIN;
     ev_init(&call->lookup, on_lookup_timer);

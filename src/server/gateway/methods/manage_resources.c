@@ -200,6 +200,8 @@ static enum mcomp_status check_region_options(const Mcomp__Api__V1__RegionOption
 static enum mcomp_status check_options(const struct operation_state *state, struct err *err)
 {
     const Mcomp__Api__V1__CreateResourceRequest *request = state->create;
+    if (state->kind == RESOURCE_REGION && resource_check_unreserved(state->name, err) != MCOMP_OK)
+        return err->code;
     if (state->kind == RESOURCE_REGION && request->size_bytes == 0 && !request->region->element_type.len && !request->region->n_shape)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "size_bytes is required for a region that is not an array");
     if (state->kind == RESOURCE_QUEUE && request->queue->max_attempts > ATTEMPTS_MAX)

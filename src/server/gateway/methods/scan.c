@@ -185,7 +185,9 @@ static void request_page(void *arg, struct resource *resource)
     struct scan_call *call = arg;
     struct mcomp_error error;
     call->resource = resource;
-    if (!resource || call->scan.count == 0)
+    if (!resource && call->has_seed)
+        rpc_fail(call->rpc, MCOMP_ABORTED, "the dictionary was dropped during the scan: start over with an empty page_token");
+    else if (!resource || call->scan.count == 0)
         respond(call, NULL);
     else if (dict_scan_submit(rpc_queue(call->rpc), resource->dict, &call->scan, rpc_time_left_ms(call->rpc), on_page, call, &error) != MCOMP_OK)
         rpc_fail_with(call->rpc, &error, MCOMP_NOT_DONE);

@@ -6,9 +6,11 @@
  *    refused.
  *  - If the transaction does not commit, for whatever reason, an existing record is the answer. The conditions of a retry usually fail just because the first
  *    attempt has succeeded.
+ *  - A record answers only the request that it belongs to, which it identifies by a fingerprint of the operations.
  *
  *  Each of these steps is a nested call, so that its errors come back here instead of going to the caller. */
 #include <endian.h>
+#include <openssl/evp.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,17 +29,49 @@
 
 #define RECORD_MAGIC "mcomp-tx"
 #define RECORD_VERSION 1u
+#define RECORD_FINGERPRINT_BYTES 16u
 #define RECORD_ACTUAL_BYTES_MAX 64u
 
 enum record_offset {
     RECORD_VERSION_AT = sizeof RECORD_MAGIC - 1,
-    RECORD_COMMITTED_AT, /* 1 or 0. If 1, the remaining fields are 0 */
+    RECORD_COMMITTED_AT, /* 1 or 0. If 1, the fields of FailedCondition are 0 */
     RECORD_REASON_AT,    /* FailedCondition.reason */
     RECORD_INDEX_AT,     /* FailedCondition.operation_index: 32 bits, little-endian */
-    RECORD_ACTUAL_AT = RECORD_INDEX_AT + 4, /* FailedCondition.actual, up to the end of the value */
+    RECORD_FINGERPRINT_AT = RECORD_INDEX_AT + 4,
+    RECORD_ACTUAL_AT = RECORD_FINGERPRINT_AT + RECORD_FINGERPRINT_BYTES, /* FailedCondition.actual, up to the end of the value */
 };
 
-/** Encodes the record of a transaction that has failed this condition, or has committed if `failed` is NULL. Returns its length. */
+struct digest_buffer {
+    ProtobufCBuffer base; /* first, so that the two convert */
+    EVP_MD_CTX *context;
+    bool ok;
+};
+
+static void append_to_digest(ProtobufCBuffer *base, size_t bytes, const uint8_t *data)
+{
+    struct digest_buffer *buffer = (struct digest_buffer *)base;
+    buffer->ok = buffer->ok && EVP_DigestUpdate(buffer->context, data, bytes);
+}
+
+/** Hashes the operations. They are encoded anew, since a retry may encode the same message differently. Returns false if there is no memory. */
+static bool compute_fingerprint(uint8_t fingerprint[RECORD_FINGERPRINT_BYTES], const Mcomp__Api__V1__TransactRequest *request)
+{
+    Mcomp__Api__V1__TransactRequest hashed = MCOMP__API__V1__TRANSACT_REQUEST__INIT;
+    struct digest_buffer buffer = {.base.append = append_to_digest, .context = EVP_MD_CTX_new()};
+    uint8_t digest[EVP_MAX_MD_SIZE];
+    hashed.operations = request->operations;
+    hashed.n_operations = request->n_operations;
+    buffer.ok = buffer.context && EVP_DigestInit_ex(buffer.context, EVP_sha256(), NULL);
+    protobuf_c_message_pack_to_buffer(&hashed.base, &buffer.base);
+    bool ok = buffer.ok && EVP_DigestFinal_ex(buffer.context, digest, NULL);
+    EVP_MD_CTX_free(buffer.context);
+    if (ok)
+        memcpy(fingerprint, digest, RECORD_FINGERPRINT_BYTES);
+    return ok;
+}
+
+/** Encodes the record of a transaction that has failed this condition, or has committed if `failed` is NULL. Leaves the fingerprint as it is. Returns the
+ *  length. */
 static size_t encode_record(uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX], const Mcomp__Api__V1__FailedCondition *failed)
 {
     size_t actual_bytes = failed ? failed->actual.len : 0;
@@ -114,6 +148,12 @@ static void respond_with_record(struct keyed_call *call, const Mcomp__Api__V1__V
     struct err err;
     if (decode_record(value, &response, &failed, &err) != MCOMP_OK) {
         set_error(call, err.code, "", err.text);
+        fail(call);
+        return;
+    }
+    if (memcmp(value->data.data + RECORD_FINGERPRINT_AT, call->record + RECORD_FINGERPRINT_AT, RECORD_FINGERPRINT_BYTES) != 0) {
+        set_error(call, MCOMP_FAILED_PRECONDITION, "",
+                  "idempotency_key was already used for a transaction with other operations: use a new key for each request, and retry a request unchanged");
         fail(call);
         return;
     }
@@ -201,7 +241,7 @@ static void start_keyed_call(struct rpc *rpc, const Mcomp__Api__V1__TransactRequ
         return;
     }
     struct keyed_call *call = rpc_alloc(rpc, sizeof *call);
-    if (!call) {
+    if (!call || !compute_fingerprint(call->record + RECORD_FINGERPRINT_AT, request)) {
         rpc_fail_no_memory(rpc);
         return;
     }
@@ -214,6 +254,7 @@ static void start_keyed_call(struct rpc *rpc, const Mcomp__Api__V1__TransactRequ
     call->put.key = call->get.key = key->key;
     call->put.value = &call->value;
     call->put.ttl_ms = key->ttl_ms ? key->ttl_ms : TTL_MS_DEFAULT;
+    call->put.condition_case = MCOMP__API__V1__PUT_REQUEST__CONDITION_IF_ABSENT;
     call->put.if_absent = true;
     call->value.kind_case = MCOMP__API__V1__VALUE__KIND_DATA;
     start_transaction(call, NULL);

@@ -185,9 +185,10 @@ static void handle_refused_step(struct transaction *t, enum mcomp_status refusal
     } else if (is_condition) {
         report_failed_condition(t, operation, NULL);
     } else if (t->txn.steps->refusal == MCOMP__V1__REFUSAL__REFUSAL_TYPE) {
-        fail_operation(t, operation, refusal, "the key's value is not a number of the delta's type: use a delta of the value's type, or replace the value");
+        fail_operation(t, operation, refusal,
+                       "the key holds a rate limiter, or another value that is not a number of the delta's type: use another key or type of delta");
     } else if (t->txn.steps->refusal == MCOMP__V1__REFUSAL__REFUSAL_RANGE) {
-        fail_operation(t, operation, refusal, "the sum does not fit into 64 bits: use a smaller delta, or replace the value");
+        fail_operation(t, operation, MCOMP_OUT_OF_RANGE, "the sum does not fit into 64 bits: use a smaller delta, or replace the value");
     } else {
         fail_operation(t, operation, refusal, "the node with the data refused the change for an unknown reason: upgrade all servers");
     }
@@ -204,6 +205,28 @@ static void handle_failed_compare(struct transaction *t)
         }
     }
     retry(t); /* the response that named the compare was lost */
+}
+
+static bool changes_bytes(const struct operation *operation)
+{
+    return (operation->message->kind_case == KIND(WRITE) || operation->message->kind_case == KIND(FETCH_ADD)) && operation->range.length > 0;
+}
+
+/** Fails the call with an error of the commit. libmcomp reports an overlap only by its address, so this finds the operations. */
+static void fail_commit(const struct transaction *t, const struct mcomp_error *error, enum mcomp_outcome outcome)
+{
+    bool is_invalid = error->status == MCOMP_INVALID_ARGUMENT && outcome == MCOMP_NOT_DONE;
+    for (const struct operation *later = t->operations; is_invalid && later < t->operations + t->count; later++) {
+        for (const struct operation *earlier = t->operations; earlier < later && changes_bytes(later); earlier++) {
+            const struct range *a = &earlier->range, *b = &later->range;
+            if (changes_bytes(earlier) && a->address < b->address + b->length && b->address < a->address + a->length) {
+                rpc_fail(t->rpc, MCOMP_INVALID_ARGUMENT, "operations[%zu]: its bytes overlap those of operations[%zu]: change each byte only once",
+                         index_of(t, later), index_of(t, earlier));
+                return;
+            }
+        }
+    }
+    rpc_fail_with(t->rpc, error, outcome);
 }
 
 static void on_commit(void *arg, const struct mcomp_completion *completion)
@@ -228,7 +251,7 @@ static void on_commit(void *arg, const struct mcomp_completion *completion)
             t->targets[i].is_stale = true;
         retry(t);
     } else {
-        rpc_fail_with(t->rpc, completion->error, outcome == MCOMP_TXN_UNKNOWN && t->has_writes ? MCOMP_MAYBE : MCOMP_NOT_DONE);
+        fail_commit(t, completion->error, outcome == MCOMP_TXN_UNKNOWN && t->has_writes ? MCOMP_MAYBE : MCOMP_NOT_DONE);
     }
 }
 
@@ -281,7 +304,7 @@ static void commit(struct transaction *t)
         return;
     }
     if (mcomp_queue_txn(rpc_queue(t->rpc), &t->txn, rpc_time_left_ms(t->rpc), on_commit, t, &error) != MCOMP_OK)
-        rpc_fail_with(t->rpc, &error, MCOMP_NOT_DONE);
+        fail_commit(t, &error, MCOMP_NOT_DONE);
 }
 
 /* ---- opening resources ---- */
@@ -372,10 +395,10 @@ static bool set_change_reason(struct operation *operation)
     const Mcomp__Api__V1__Operation *message = operation->message;
     switch (message->kind_case) {
     case KIND(PUT):
-        if (message->put->condition_case)
+        if (operation->change.step.has_version)
             return require_version(operation, message->put->if_version);
-        operation->reason = message->put->if_present ? REASON(KEY_ABSENT) : REASON(KEY_PRESENT);
-        return message->put->if_present;
+        operation->reason = operation->change.step.if_present ? REASON(KEY_ABSENT) : REASON(KEY_PRESENT);
+        return operation->change.step.if_present;
     case KIND(DELETE): return message->delete_->condition_case && require_version(operation, message->delete_->if_version);
     case KIND(INCREMENT): operation->reason = REASON(KEY_ABSENT); return message->increment->if_present;
     case KIND(CHECK_KEY): return require_version(operation, message->check_key->version);

@@ -35,13 +35,13 @@ static void assert_refused(const void *message, enum mcomp_status status, const 
 
 static void test_bytes_are_not_copied(void **state UNUSED)
 {
-    static const char encoded[] = "\x0a\x01" "d" "\x12\x03" "a\0b" "\x22\x02\x18\x05" "\x30\x02" "\x40\x00";
+    static const char encoded[] = "\x0a\x01" "d" "\x12\x03" "a\0b" "\x22\x02\x18\x05" "\x48\x02" "\x40\x00";
     const Mcomp__Api__V1__PutRequest *put = DECODE(put_request, encoded);
     assert_non_null(put);
     assert_ptr_equal(put->key.data, encoded + 5);
     assert_int_equal(put->key.len, 3);
     assert_int_equal(put->value->integer, -3);
-    assert_int_equal(put->if_absent, 1);
+    assert_int_equal(put->return_previous, 1);
     assert_int_equal(put->condition_case, MCOMP__API__V1__PUT_REQUEST__CONDITION_IF_VERSION);
 }
 

@@ -12,8 +12,11 @@
 #include "server/gateway/methods/values.h"
 #include "server/gateway/resources.h"
 
+enum { PAGE_CURSOR, PAGE_QUEUE_ID }; /* numbers of a page token */
+
 struct lookup_call {
     struct rpc *rpc;
+    uint64_t queue_id; /* of the queue with which the listing began; 0 for the first page */
     struct resource *queue;
     struct jobs_query query;
     struct query storage;
@@ -55,11 +58,16 @@ static void respond_with_page(struct lookup_call *call, const struct jobs_page *
         get.job = list.jobs[0];
     }
     if (page && page->next > 0) {
-        struct token token = {.kind = TOKEN_JOB_PAGE, .numbers = {page->next}};
+        struct token token = {.kind = TOKEN_JOB_PAGE, .numbers = {[PAGE_CURSOR] = page->next, [PAGE_QUEUE_ID] = call->query.part.id}};
         memcpy(token.name, call->queue->name, strlen(call->queue->name));
         list.next_page_token = token_format(&token, text);
     }
     rpc_respond(call->rpc, call->query.query.kind == WIRE_OP_JOB_GET ? &get.base : &list.base);
+}
+
+static void fail_dropped(const struct lookup_call *call)
+{
+    rpc_fail(call->rpc, MCOMP_ABORTED, "the queue was dropped while its jobs were listed: start over with the first page");
 }
 
 static void send_query(void *arg, struct resource *queue);
@@ -68,9 +76,12 @@ static void on_query_done(void *arg, const struct mcomp_completion *completion)
 {
     struct lookup_call *call = arg;
     struct jobs_page *page = call->query.page;
+    bool has_answer = completion->status == MCOMP_OK || completion->status == MCOMP_INVALID_ARGUMENT; /* another queue may refuse the cursor */
     call->query.page = NULL;
     if (structure_query_is_stale(&call->queue->jobs->structure, &call->query.query, completion->status))
         resource_refresh(call->rpc, call->queue, false, send_query, call);
+    else if (has_answer && call->queue_id && call->queue_id != call->query.part.id)
+        fail_dropped(call);
     else if (completion->status != MCOMP_OK)
         rpc_fail_with(call->rpc, completion->error, MCOMP_NOT_DONE);
     else if (!page)
@@ -86,7 +97,9 @@ static void send_query(void *arg, struct resource *queue)
     struct rpc *rpc = call->rpc;
     struct mcomp_error error;
     call->queue = queue;
-    if (!queue)
+    if (!queue && call->queue_id)
+        fail_dropped(call);
+    else if (!queue)
         respond_with_page(call, NULL);
     else if (structure_query_submit(rpc_queue(rpc), &queue->jobs->structure, &call->query.query, &call->storage, job_time_left_ms(rpc), on_query_done, call,
                                     &error) != MCOMP_OK)
@@ -144,6 +157,7 @@ void handle_list_jobs(struct rpc *rpc, const ProtobufCMessage *message)
     struct lookup_call *call = create_call(rpc);
     if (!call)
         return;
-    jobs_query_page(&call->query, token.numbers[0], request->failed_only, JOB_PAGE_JOBS_MAX);
+    call->queue_id = token.numbers[PAGE_QUEUE_ID];
+    jobs_query_page(&call->query, token.numbers[PAGE_CURSOR], request->failed_only, JOB_PAGE_JOBS_MAX);
     resource_open(rpc, RESOURCE_QUEUE, request->queue, false, send_query, call);
 }

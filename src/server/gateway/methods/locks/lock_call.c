@@ -5,6 +5,7 @@
 
 #include "client/submit.h"
 #include "mcomp_lock.h"
+#include "server/gateway/resources.h"
 
 #define RENEWALS_PER_LEASE 3u
 /* A user's requests to a node share one connection, which carries only so many at a time. Waiting ones must leave room for renewals and releases. */
@@ -39,9 +40,16 @@ static bool may_be_lock_name(ProtobufCBinaryData name)
 
 void lock_look_up(struct lock_lookup *lookup)
 {
+    char name[LOCK_NAME_BYTES_MAX + 1] = "";
+    struct err err;
     if (!may_be_lock_name(lookup->name)) {
         rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT, "lock is %s: set it to a name such as \"billing\", or to an offset in a region such as \"users+64\"",
                  lookup->name.len ? "not a valid name" : "empty");
+        return;
+    }
+    memcpy(name, lookup->name.data, lookup->name.len);
+    if (resource_check_unreserved(name, &err) != MCOMP_OK) {
+        rpc_fail(lookup->rpc, err.code, "lock: %s", err.text);
         return;
     }
     lookup->started_ns = clock_mono_ns();
