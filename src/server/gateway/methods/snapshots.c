@@ -153,13 +153,21 @@ static bool query_lists(struct list_call *state, uint64_t timeout_ns)
     return has_list;
 }
 
+static bool has_slow_node(const struct list_call *state)
+{
+    for (uint32_t i = 0; i < state->call.config.nodes; i++)
+        if (state->nodes[i].err.code == MCOMP_DEADLINE_EXCEEDED)
+            return true;
+    return false;
+}
+
 /** Runs on a worker thread. */
 static void collect_lists(void *arg)
 {
     struct list_call *state = arg;
     uint64_t half_left_ns = (uint64_t)rpc_time_left_ms(state->call.rpc) * 1000000u / 2;
     bool has_list = query_lists(state, half_left_ns < LIST_TIMEOUT_NS ? half_left_ns : LIST_TIMEOUT_NS);
-    if (!has_list && state->err.code == MCOMP_DEADLINE_EXCEEDED)
+    if (!has_list && state->err.code != MCOMP_PERMISSION_DENIED && has_slow_node(state))
         has_list = query_lists(state, SNAPSHOT_CALL_TIMEOUT_NS);
     if (has_list && !(state->copies = listing_merge(state->nodes, state->call.config.nodes, &state->count)))
         err_set(&state->err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory: try again later");
