@@ -139,6 +139,7 @@ class Contents(SnapshotCase):
 
         with JournaledGrid(snapd=True) as grid:
             data = fill(grid, 3 * MIB)
+            grid.wait_for_two_copies()  # a slow backup may have been left behind
             grid.kill_process(0, HOME)
             grid.mcomp("write", 0, stdin=data[:1])  # returns after the takeover
             self.check_fetch(grid, data, [self.connect(grid, port=grid.address(node, SECOND)[1]) for node in range(2)])
@@ -148,9 +149,12 @@ class Resuming(SnapshotCase):
     """Both nodes have a copy of a snapshot that is much larger than the buffers between them and the caller."""
 
     def setUp(self):
-        self.grid = self.enterContext(SeparateDisks(nodes=2, segment_size=5 * MIB, snapd=True))
+        self.grid = self.enterContext(SeparateDisks(nodes=2, segment_size=5 * MIB, snapd=True, server='stall_timeout = "1h"'))
         self.data = fill(self.grid, 10 * MIB)
         self.client = self.connect(self.grid)
+        self.take_and_copy()
+
+    def take_and_copy(self):
         self.name = take(self.client).name
         self.grid.wait_for_copy(1, self.name)
 
@@ -208,18 +212,33 @@ class Resuming(SnapshotCase):
     def test_damaged_copies(self):
         self.damage(0, 2 * MIB)
         self.damage(1, 7 * MIB)
-        self.assert_snapshot_of(self.grid, fetch(self.client), self.data)
+
+        def uses_both_copies():  # A node that is slow to offer its copy is left out.
+            try:
+                return fetch(self.client, name=self.name)
+            except grpc.RpcError as error:
+                self.assertEqual(error.code(), Status.DATA_LOSS, error.details())
+                return None
+        self.assert_snapshot_of(self.grid, wait_until(uses_both_copies), self.data)
         self.assertIn("one copy is damaged", self.grid.servers[0].log())
         self.damage(0, 7 * MIB)
         self.assert_refused(Status.DATA_LOSS, "are lost|damaged", self.client.FetchSnapshot)
 
     def test_a_snapshot_that_is_deleted_during_the_fetch(self):
-        stream, _ = self.start_fetch()
-        for node in (0, 1):
-            self.grid.kill_snapd(node)
-            self.grid.copy_on(node, self.name).unlink()
-            self.grid.start_snapd(node)
-        self.assert_refused(Status.NOT_FOUND, "was deleted during the fetch", lambda: stream)
+        def delete_during_a_fetch():
+            stream, _ = self.start_fetch()
+            for node in (0, 1):  # Both processes are down at once, since one would get the file back from the other.
+                self.grid.kill_snapd(node)
+            for node in (0, 1):
+                self.grid.copy_on(node, self.name).unlink()
+            self.grid.start_snapd()
+            self.assertRaises(grpc.RpcError, join, stream)
+            if stream.code() != Status.UNAVAILABLE:
+                return stream
+            self.take_and_copy()  # the gateway gave up before the processes were back
+            return None
+        failed = wait_until(delete_during_a_fetch)
+        self.assert_refused(Status.NOT_FOUND, "was deleted during the fetch", lambda: failed)
 
     def test_callers_that_do_not_read_hold_little_memory_and_no_thread(self):
         server = self.grid.servers[0].pid
@@ -271,10 +290,12 @@ class Listing(SnapshotCase):
             self.assertEqual(list(first.snapshots), taken[:2])
             newer = take(client)
             grid.wait_for_copy(1, newer.name)
+            grid.snapds[0].kill(signal.SIGSTOP)  # the leader would restore one copy from the other
             for node in (0, 1):
                 grid.copy_on(node, taken[1].name).unlink()  # the one that the token names
                 os.truncate(grid.copy_on(node, taken[2].name), 100)
             os.truncate(grid.copy_on(0, taken[3].name), 100)
+            grid.snapds[0].kill(signal.SIGCONT)
             second = list_page(self.connect(grid, 0), page_size=2, page_token=first.next_page_token)
             self.assertEqual((list(second.snapshots), second.next_page_token), (taken[3:], ""))
 

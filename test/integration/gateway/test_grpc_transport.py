@@ -41,9 +41,20 @@ class TransportCase(unittest.TestCase):
         self.addCleanup(stack.close)
         return stack.enter_context(context)
 
+    def open(self, port, **options):
+        """Returns a connection that has reached the gateway. The server closes one whose preface is late, or that arrives before the gateway has opened."""
+        def attempt():
+            with contextlib.ExitStack() as stack, contextlib.suppress(AssertionError):
+                connection = stack.enter_context(Http2(port, **options))
+                connection.read_until(lambda: connection.settings)
+                self.keep(stack.pop_all())
+                return connection
+            return None
+        return wait_until(attempt, what="a connection to the gateway")
+
     def connect(self, port, **options):
         """Returns a connection that the gateway serves."""
-        connection = self.keep(Http2(port, **options))
+        connection = self.open(port, **options)
         self.assert_serves(connection)
         return connection
 
@@ -60,9 +71,11 @@ class TransportCase(unittest.TestCase):
         def gets_answer():  # A refused connection stays open only briefly.
             with Http2(port, **options) as connection:
                 response = connection.responses[connection.start(HEALTH, EMPTY)]
-                self.assertIn(text, connection.until_closed().text)
-            return response.ended and response
-        self.assert_rejected(wait_until(gets_answer), status, text)
+                goaway = connection.until_closed()
+            return response.ended and goaway and (response, goaway)
+        response, goaway = wait_until(gets_answer)
+        self.assert_rejected(response, status, text)
+        self.assertIn(text, goaway.text)
 
 
 class Requests(TransportCase):
@@ -158,11 +171,12 @@ class Requests(TransportCase):
 
 class Limits(TransportCase):
     def test_a_stalled_request_fails_and_an_idle_connection_is_closed(self):
-        with Grid(server='stall_timeout = "100ms"', tls=False) as grid, Http2(grid.port()) as connection:
+        with Grid(server='stall_timeout = "100ms"', tls=False) as grid:
+            connection = self.open(grid.port())
             for stream in [connection.start(WRITE, body, end=False) for body in (b"", b"\0\0", write_request(b"x")[:-1], write_request(b"x"))]:
                 self.assert_rejected(connection.response(stream), Status.DEADLINE_EXCEEDED, "stall_timeout")
-        with Grid(server='idle_timeout = "100ms"', tls=False) as grid, Http2(grid.port()) as connection:
-            self.assertIn("idle_timeout", connection.until_closed().text)
+        with Grid(server='idle_timeout = "100ms"', tls=False) as grid:
+            self.assertIn("idle_timeout", self.open(grid.port()).until_closed().text)
 
     def test_one_user_cannot_take_all_memory(self):
         with Grid(segment_size="8MiB", server='max_buffers = "32MiB" stall_timeout = "1h"', tls=False) as grid:
@@ -204,11 +218,7 @@ class Limits(TransportCase):
                     return True
                 return False
             wait_until(fill_native_slots)
-
-            def connect_newcomer():  # A refusal waits only briefly for the preface.
-                with contextlib.suppress(AssertionError):
-                    return self.connect(grid.port(), source="127.0.0.2")
-            wait_until(connect_newcomer, what="a gRPC connection while the native ones are used up")
+            self.connect(grid.port(), source="127.0.0.2")
 
             def find_evicted():
                 for connection in first:
@@ -246,9 +256,13 @@ class Security(TransportCase):
             self.assert_refused(Status.UNAUTHENTICATED, "only connections with TLS", port)
             stranger = authority.user("stranger")
             self.assert_refused(Status.UNAUTHENTICATED, "stranger", port, certificate=stranger)
-            with Client(grid, certificate=stranger) as client, self.assertRaises(grpc.RpcError) as caught:
-                client.GetGrid()
-            self.assertEqual(caught.exception.code(), Status.UNAUTHENTICATED)
+
+            def stock_client_learns_why():  # A call that misses the brief refusal sees only a closed connection.
+                with Client(grid, certificate=stranger) as client:
+                    status = client.start("GetGrid").code()
+                self.assertIn(status, (Status.UNAUTHENTICATED, Status.UNAVAILABLE))
+                return status == Status.UNAUTHENTICATED
+            wait_until(stock_client_learns_why)
 
             self.reload(grid, ["bo", "late"])
             self.assertIn("ana", of_ana.until_closed().text)
