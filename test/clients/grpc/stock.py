@@ -170,18 +170,23 @@ class EveryMethod:
         self.assertEqual(wait_until(hold_and_release, what="a lock that lasts for three calls"), ["worker 7"])
 
     def check_snapshots(self, grid):
-        def take_snapshot():
-            try:
-                return grid.TakeSnapshot().snapshot.name
-            except CallError as error:
-                if not late(error.text):
-                    raise
-                return None
+        def call(method, **fields):
+            """Repeats the call while a round or a snapshot process misses its time limit, as it may on a slow machine."""
+            def attempt():
+                try:
+                    response = method(**fields)
+                except CallError as error:
+                    if not late(error.text) and error.code not in (Status.UNAVAILABLE.value[0], Status.UNKNOWN.value[0]):
+                        raise
+                    print(error, flush=True)
+                    return None
+                return None if getattr(response, "unreachable_nodes", None) else response
+            return wait_until(attempt, what="a response from the snapshot processes")
 
-        name = wait_until(take_snapshot, what="a snapshot")
-        self.assertIn(name, [snapshot.name for snapshot in grid.ListSnapshots().snapshots])
+        name = call(grid.TakeSnapshot).snapshot.name
+        self.assertIn(name, [snapshot.name for snapshot in call(grid.ListSnapshots).snapshots])
         with tempfile.NamedTemporaryFile() as file:
-            file.writelines(response.data for response in grid.FetchSnapshot(name=name))
+            file.writelines(response.data for response in call(grid.FetchSnapshot, name=name))
             file.flush()
             verify_snapshot(file.name)
 

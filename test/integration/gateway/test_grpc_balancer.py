@@ -119,12 +119,15 @@ class Load:
         idle(0.002)
 
     def work(self):
+        """Returns true if it has taken a job and reported it as finished."""
         with contextlib.suppress(grpc.RpcError):
             response = self.client.TakeJob(queue="mails", wait_ms=200, lease_ms=1000)
             if response.HasField("job"):
                 self.worked.add(response.job.value.integer)
                 if self.client.FinishJob(job_token=response.job.job_token).finished:
                     self.finished.append(response.job.id)
+                return True
+        return False
 
 
 @unittest.skipUnless(NGINX, "nginx is missing: scripts/install-deps clients")
@@ -151,7 +154,8 @@ class RollingRestart(unittest.TestCase):
                               if not ("shut down" in error.details() and any(start < when for start in slow_stops))], [])
 
             def is_drained():
-                load.work()
+                while load.work():
+                    pass
                 return not client.ListJobs(queue="mails").jobs
             wait_until(is_drained, what="all jobs to be finished")
             self.assertEqual(load.acknowledged - load.worked, set())

@@ -202,9 +202,14 @@ class Topology(unittest.TestCase):
                 for node in range(REGIONS):
                     self.assertEqual(gateways.call(rng, "Read", port, region=f"vault-{KEYS + node}", length=8).data, struct.pack("<q", counted))
 
+        def find_primary():
+            """Asks the primary last, since it drops a backup that stalls, and that one could not take over."""
+            side = grid.primary(1)
+            return grid.status(1, side).get("copies") == 2 and (1, side)
+
         with ReplicatedGrid(segment_size="16MiB") as grid, contextlib.closing(Bank(grid, spread=False).gateways) as gateways:
             add_through_each_gateway()
-            primary = (1, grid.primary(1))
+            primary = wait_until(find_primary, what="a primary with a backup")
             grid.kill_process(*primary)
             add_through_each_gateway(down=grid.address(*primary)[1])
             grid.start_processes(primary)

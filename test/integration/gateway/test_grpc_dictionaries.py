@@ -388,6 +388,7 @@ class Outcomes(GatewayCase):
             grid.kill(dead)
             grid.servers[stopped].kill(signal.SIGSTOP)
             try:
+                wait_until(grid.servers[stopped].stands_still, what="all threads to stop")
                 # Without a deadline of their own, the calls are failed by the gateway, and never by the client library.
                 calls = [client.start("Put", dictionary="spread", key=key, value=ONE, timeout=None) for key in keys[1:]]
                 calls.append(client.start("Get", dictionary="spread", key=keys[2], timeout=None))

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The job methods of the gRPC API."""
 import base64
+import collections
 import contextlib
 import itertools
 import json
@@ -445,7 +446,7 @@ class SmallNodes(JobsCase):
             return [future.result().job.id for future in waiting if future.done() and future.result().HasField("job")]
         wait_until(lambda: len(taken()) == len(numbers) or any(future.done() and not future.result().HasField("job") for future in waiting),
                    what="the waiting calls to get all jobs")
-        self.assertEqual(len(taken()), len(set(taken())))
+        self.assertLessEqual(collections.Counter(taken()), collections.Counter(numbers))
 
     def test_tokens_survive_growth_and_migration(self):
         self.put()

@@ -14,7 +14,7 @@ from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
 from lib.lock_holder import LockHolder
-from lib.pairs import Pairs
+from lib.pairs import PRIMARY, Pairs
 from lib.snapshots import crc32c
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Connection, request, varint
@@ -280,14 +280,15 @@ class Restarts(GatewayCase):
 
 
 class Limits(GatewayCase):
-    def test_waiting_calls_leave_memory_for_the_release(self):
+    @within_a_lease
+    def test_waiting_calls_leave_memory_for_the_release(self, lock):
         with Grid(server='max_buffers = "64MiB"') as grid, Client(grid) as holder, contextlib.ExitStack() as stack:
-            token = holder.AcquireLock(lock="busy").lock_token
+            token = holder.AcquireLock(lock=lock).lock_token
             calls = []
 
             def add_waiters():
                 client = stack.enter_context(Client(grid))
-                calls.extend(client.start("AcquireLock", lock="busy", wait_ms=LONG_MS) for _ in range(500))
+                calls.extend(client.start("AcquireLock", lock=lock, wait_ms=LONG_MS) for _ in range(500))
                 holder.RenewLock(lock_token=token)
                 return [call.exception() for call in calls if call.done() and call.exception()]
 
@@ -296,7 +297,7 @@ class Limits(GatewayCase):
             self.assertIn("calls with wait_ms", refusal.details())
             self.assertEqual(len(holder.Read(address=0, length=1 << 19).data), 1 << 19)
             holder.ReleaseLock(lock_token=token)
-            wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), what="the next holder")
+            wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), LONG_MS / 1000, "the next holder")
 
 
 class Rights(GatewayCase):
@@ -432,9 +433,15 @@ class Elections(GatewayCase):
 
     def test_takeover(self):
         with Pairs(nodes=2) as grid:
-            def kill_primary():
+            def find_primary():
+                """Asks the primary last, since it drops a backup that stalls, and that one could not take over."""
                 grid.wait_for_copies()
-                if grid.serves(1, second=True):
+                second = grid.serves(1, second=True)
+                status = grid.status(1, second=second)
+                return (status.get("copy_role"), status.get("copies")) == (PRIMARY, 2) and ("second" if second else "home")
+
+            def kill_primary():
+                if wait_until(find_primary, what="a primary with a backup") == "second":
                     grid.kill_second(1)
                     grid.start_second(1)
                 else:

@@ -357,6 +357,7 @@ class Outage(GatewayCase):
             client.Transact(operations=[there])
             grid.servers[1].kill(signal.SIGSTOP)
             try:
+                wait_until(grid.servers[1].stands_still, what="all threads to stop")
                 write = client.start("Transact", timeout=None, operations=[there])
                 read = client.start("Transact", timeout=None, operations=[op("read", address=16 * MIB, length=8)])
                 results = client.Batch(timeout=None, operations=[here, *[there] * 40]).results
