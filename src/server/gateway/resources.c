@@ -493,7 +493,8 @@ static void serve_waiter(struct waiter *waiter)
     waiter->since_ns = clock_mono_ns();
     TAILQ_INSERT_TAIL(&entry->waiters, waiter, link);
     rpc->is_awaiting_lookup = true;
-    if (!waiter->refused) { /* a cancelled call may need a refresh, to give back what it has won */
+    /* A cancelled call may need a refresh, to give back what it has won. Such a call has a deadline. */
+    if (!waiter->refused || rpc->deadline_ns == RPC_NO_DEADLINE) {
         rpc->abandon = on_abandoned;
         rpc->abandon_arg = waiter;
     }

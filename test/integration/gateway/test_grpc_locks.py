@@ -205,7 +205,7 @@ class Methods(GatewayCase):
         self.assertFalse(self.a.RenewLock(lock_token=forged).renewed)
         self.a.ReleaseLock(lock_token=forged)
         self.assertTrue(self.is_renewed(holder))
-        self.assert_refused(Status.OUT_OF_RANGE, "0xfffffffffffffff8", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
+        self.assert_refused(Status.OUT_OF_RANGE, "not within the grid", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
         self.assert_refused(Status.INVALID_ARGUMENT, "not valid", self.a.RenewLock, lock_token=forge_token(address, 0))
 
     def test_bad_requests(self):
@@ -224,6 +224,25 @@ class Methods(GatewayCase):
         for method in (self.a.RenewLock, self.a.ReleaseLock):
             refuse("lock_token is empty", method)
             refuse("lock_token is not valid", method, lock_token=self.a.WatchLock(lock="a").watch_token)
+
+
+class AddedNode(GatewayCase):
+    def test_a_token_works_at_a_gateway_that_does_not_know_its_node_yet(self):
+        with Grid(nodes=3) as grid, contextlib.ExitStack() as stack:
+            checker, renewer, releaser = clients = [stack.enter_context(Client(grid, node)) for node in range(3)]
+            for client in clients:
+                client.Read(address=0, length=1)
+            added = stack.enter_context(Client(grid, grid.add_node()))
+            added.CreateResource(name="far", size_bytes=4096, region={"node": 3})
+
+            def use_lock():  # a stall may let the lease expire
+                token = wait_until(lambda: added.AcquireLock(lock="far+64", wait_ms=30000).lock_token, what="the lock")
+                is_held = checker.Transact(operations=[{"check_lock": {"lock_token": token}}]).committed and renewer.RenewLock(lock_token=token).renewed
+                releaser.ReleaseLock(lock_token=token)
+                self.assertFalse(added.RenewLock(lock_token=token).renewed)
+                return is_held
+
+            wait_until(use_lock, what="a lock that lasts for three calls")
 
 
 class Restarts(GatewayCase):

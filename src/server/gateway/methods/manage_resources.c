@@ -313,8 +313,11 @@ static enum mcomp_status complete_earlier_drop(struct operation_state *state)
     for (size_t i = 0; i < directory.count && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
         const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
-        if (directory.entries[i].state == REGION_DROPPED && strcmp(name, state->region_name) == 0)
-            status = region_clear_dropped(&call, &directory, info->id);
+        if (directory.entries[i].state != REGION_DROPPED || strcmp(name, state->region_name) != 0)
+            continue;
+        status = region_clear_dropped(&call, &directory, info->id);
+        if (status != MCOMP_PERMISSION_DENIED)
+            state->outcome = MCOMP_MAYBE;
     }
     region_directory_free(&directory);
     return status == MCOMP_OK ? MCOMP_NOT_FOUND : status;

@@ -343,7 +343,7 @@ static void prepare(void *arg)
     struct transaction *t = arg;
     while (t->next_range < t->count) {
         struct operation *operation = &t->operations[t->next_range++];
-        if (operation->class == CLASS_RANGE) {
+        if (operation->class == CLASS_RANGE || operation->class == CLASS_LOCK) {
             range_resolve(t->rpc, &operation->range, prepare, t);
             return;
         }
@@ -446,6 +446,18 @@ static enum mcomp_status parse_range(const struct transaction *t, struct operati
     return range_check(&range, t->rpc, err);
 }
 
+static enum mcomp_status parse_lock_check(struct operation *operation, struct err *err)
+{
+    struct lock_token token = {0};
+    struct mcomp_error error;
+    if (lock_token_parse(&token, operation->message->check_lock->lock_token, &error) != MCOMP_OK)
+        return err_set(err, error.status, "%s", error.text);
+    operation->class = CLASS_LOCK;
+    operation->reason = REASON(LOCK_LOST);
+    operation->range = lock_token_range(&token);
+    return MCOMP_OK;
+}
+
 static enum mcomp_status parse_operation(struct transaction *t, struct operation *operation, struct err *err)
 {
     const Mcomp__Api__V1__Operation *message = operation->message;
@@ -462,10 +474,7 @@ static enum mcomp_status parse_operation(struct transaction *t, struct operation
     case KIND(PUT_JOB): return parse_job(t, operation, &message->put_job->base, err);
     case KIND(FINISH_JOB): return parse_job(t, operation, &message->finish_job->base, err);
     case KIND(RETRY_JOB): return parse_job(t, operation, &message->retry_job->base, err);
-    case KIND(CHECK_LOCK):
-        operation->class = CLASS_LOCK;
-        operation->reason = REASON(LOCK_LOST);
-        return MCOMP_OK;
+    case KIND(CHECK_LOCK): return parse_lock_check(operation, err);
     case KIND(GET): return err_set(err, MCOMP_INVALID_ARGUMENT, "get is not available in Transact: call Get first, and add a check_key with its version");
     default: return err_set(err, MCOMP_INVALID_ARGUMENT, "the operation is empty: set one of its fields");
     }

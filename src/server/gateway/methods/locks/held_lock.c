@@ -9,6 +9,7 @@ struct held_lock {
     struct rpc *rpc;
     uint64_t started_ns;
     struct lock_token token;
+    struct range word;
     struct query query;
     Mcomp__V1__Take take;
     Mcomp__V1__Release release;
@@ -16,22 +17,23 @@ struct held_lock {
     bool was_claimed; /* a claim has succeeded, so the call has had an effect */
 };
 
-/** Returns the state for a call, or NULL after failing the call. */
-static struct held_lock *start_call(struct rpc *rpc, ProtobufCBinaryData token)
+/** Creates the state for a call, and passes it to `ready`, or fails the call. */
+static void start_call(struct rpc *rpc, ProtobufCBinaryData token, void (*ready)(void *lock))
 {
     struct mcomp_error error;
     struct held_lock *lock = rpc_alloc(rpc, sizeof *lock);
     if (!lock) {
         rpc_fail_no_memory(rpc);
-        return NULL;
+        return;
     }
     if (lock_token_parse(&lock->token, token, &error) != MCOMP_OK) {
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
-        return NULL;
+        return;
     }
     lock->rpc = rpc;
     lock->started_ns = clock_mono_ns();
-    return lock;
+    lock->word = lock_token_range(&lock->token);
+    range_resolve(rpc, &lock->word, ready, lock);
 }
 
 static void fail_call(struct held_lock *lock, const struct mcomp_completion *completion)
@@ -73,16 +75,19 @@ static void on_renewed(void *arg, const struct mcomp_completion *completion)
     rpc_respond(lock->rpc, &response.base);
 }
 
+static void send_renewal(void *lock)
+{
+    send_claim(lock, on_renewed);
+}
+
 void handle_renew_lock(struct rpc *rpc, const ProtobufCMessage *message)
 {
-    struct held_lock *lock = start_call(rpc, ((const Mcomp__Api__V1__RenewLockRequest *)message)->lock_token);
-    if (lock)
-        send_claim(lock, on_renewed);
+    start_call(rpc, ((const Mcomp__Api__V1__RenewLockRequest *)message)->lock_token, send_renewal);
 }
 
 /* ---- ReleaseLock ---- */
 
-static void send_release(struct held_lock *lock);
+static void send_release(void *arg);
 
 static void respond_released(struct held_lock *lock)
 {
@@ -119,8 +124,9 @@ static void on_released(void *arg, const struct mcomp_completion *completion)
         send_claim(lock, on_claimed_for_release);
 }
 
-static void send_release(struct held_lock *lock)
+static void send_release(void *arg)
 {
+    struct held_lock *lock = arg;
     lock->release = lock_release_message(&lock->token);
     lock->query = query_create(WIRE_OP_RELEASE, &lock->release, read_release_result, lock);
     lock_send(lock->rpc, lock->token.address, WIRE_OP_RELEASE, &lock->query, rpc_time_left_ms(lock->rpc), on_released);
@@ -128,7 +134,5 @@ static void send_release(struct held_lock *lock)
 
 void handle_release_lock(struct rpc *rpc, const ProtobufCMessage *message)
 {
-    struct held_lock *lock = start_call(rpc, ((const Mcomp__Api__V1__ReleaseLockRequest *)message)->lock_token);
-    if (lock)
-        send_release(lock);
+    start_call(rpc, ((const Mcomp__Api__V1__ReleaseLockRequest *)message)->lock_token, send_release);
 }

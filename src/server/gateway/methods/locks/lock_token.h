@@ -7,7 +7,7 @@
 
 #include "core/locks/lockmgr.h"
 #include "mcomp_txn.h"
-#include "server/gateway/rpc.h"
+#include "server/gateway/methods/ranges.h"
 #include "server/gateway/token.h"
 
 /** One grant of a lock. Each has a detached owner of its own. */
@@ -28,6 +28,12 @@ ProtobufCBinaryData lock_token_format(const struct lock_token *token, char text[
 
 /** Parses the field `lock_token` of a request. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status lock_token_parse(struct lock_token *token, ProtobufCBinaryData text, struct mcomp_error *error);
+
+/** Returns the range of the lock's word. Resolve it before using the token: the lock may be on an added node that the caller's handle does not know yet. */
+static inline struct range lock_token_range(const struct lock_token *token)
+{
+    return (struct range){.base = RANGE_BASE_ADDRESS, .base_address = token->address, .length = sizeof token->value};
+}
 
 /** Implements CheckLock: adds exactly one comparison to `txn`, which fails with MCOMP_TXN_COMPARE_FAILED if the lock is lost. Looks nothing up, and never
  *  blocks. The compared bytes belong to `rpc`. Errors: INVALID_ARGUMENT for a malformed token, RESOURCE_EXHAUSTED, and those of mcomp_txn_compare(). */
