@@ -166,21 +166,15 @@ mcomp_integration_test(limits 1800)
 mcomp_integration_test(names 1800 address)
 
 # The gateway's tests also need the Python library of gRPC.
-mcomp_integration_test(grpc_transport 1800)
-
-mcomp_integration_test(grpc_bytes 1800 address)
-
+mcomp_integration_test(grpc_transport 1800 address)
+mcomp_integration_test(grpc_bytes 1800 address thread)
 mcomp_integration_test(grpc_snapshots 1800)
-
 mcomp_integration_test(grpc_dictionaries 1800)
 mcomp_integration_test(grpc_logs 1800)
-
 mcomp_integration_test(grpc_jobs 1800 address)
 mcomp_integration_test(grpc_balancer 1800)
-
-mcomp_integration_test(grpc_locks 1800)
+mcomp_integration_test(grpc_locks 1800 address)
 mcomp_integration_test(grpc_standard 1800)
-
 mcomp_integration_test(grpc_transact 1800 address)
 mcomp_integration_test(grpc_bank 1800)
 
