@@ -196,8 +196,8 @@ static void run_lookup(struct blocking_task *task)
     if (!lookup->keeps_stale)
         lookup->status = open_handle(lookup);
     /* After a timeout, libmcomp returns the status of whatever was in its way. */
-    lookup->has_timed_out = lookup->status != MCOMP_OK && lookup->status != MCOMP_NOT_FOUND && !lookup->keeps_stale &&
-                            clock_mono_ns() - lookup->start_ns >= lookup->timeout_ms * NS_PER_MS / 2;
+    bool may_be_late = lookup->keeps_stale ? lookup->status == MCOMP_UNAVAILABLE : lookup->status != MCOMP_OK && lookup->status != MCOMP_NOT_FOUND;
+    lookup->has_timed_out = may_be_late && clock_mono_ns() - lookup->start_ns >= lookup->timeout_ms * NS_PER_MS / 2;
     lookup->has_timed_out |= lookup->status == MCOMP_DEADLINE_EXCEEDED;
 }
 
