@@ -77,6 +77,8 @@ static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
         withdraw(acquisition);
     else if (status == MCOMP_NOT_FOUND) /* the lock's memory was replaced, so the name may now stand for another address */
         lock_look_up(&acquisition->lookup);
+    else if (status == MCOMP_PERMISSION_DENIED) /* even if the Take was resent: the node revokes the locks that a user may no longer hold */
+        rpc_fail_with(acquisition->rpc, &acquisition->error, MCOMP_NOT_DONE);
     else
         rpc_fail_with(acquisition->rpc, &acquisition->error, lock_outcome(&acquisition->take_query, status));
 }
