@@ -38,8 +38,8 @@ ADDRESSES = [node * (16 << 20) + (8 << 20) for node in range(3)]
 
 
 @contextlib.contextmanager
-def balancer(grid, ports):
-    """Runs nginx in front of these ports, and yields its own."""
+def balancer(grid, ports, short_timeout=f"{PATIENCE_S}s"):
+    """Runs nginx in front of these ports, and yields its own. `short_timeout` replaces the timeout of short reads."""
     directory = pathlib.Path(grid.path("nginx"))
     directory.mkdir()
     with contextlib.closing(Port()) as port:
@@ -47,6 +47,8 @@ def balancer(grid, ports):
         config, listeners = re.subn(r"(?m)^( *listen) 7100", rf"\1 127.0.0.1:{port.number}", config)
         assert listeners == 1 and "7100" not in re.sub("#.*|127.0.0.1:[0-9]+", "", config), "an address was not replaced"
         config = re.sub(r"grpc_connect_timeout \w+", f"grpc_connect_timeout {PATIENCE_S}s", config)  # the machine may hang
+        config, timeouts = re.subn(r"grpc_read_timeout \d+s", f"grpc_read_timeout {short_timeout}", config)
+        assert timeouts == 2, "a timeout was not replaced"
         (directory / "mcomp.conf").write_text(config)
         (directory / "nginx.conf").write_text(MAIN_CONFIG)
         with subprocess.Popen([NGINX, "-p", directory, "-c", "nginx.conf", "-e", "stderr"], stdin=subprocess.DEVNULL) as nginx:
@@ -178,6 +180,23 @@ class RollingRestart(unittest.TestCase):
                 grid.wait_for_two_copies()
         with ReplicatedGrid(segment_size="16MiB", tls=False) as grid:
             self.check(grid, restart)
+
+    def test_reads_avoid_a_node_that_hangs_and_wait_for_one_that_restarts(self):
+        """Both hold however many attempts time out, since the last ones have no short timeout."""
+        with Grid(nodes=3, segment_size="16MiB", tls=False) as grid:
+            with balancer(grid, [grid.port(node) for node in range(3)], "100ms") as port, Client(grid, port=port) as client:
+                client.Write(address=ADDRESSES[1], data=b"x")
+                grid.servers[0].kill(signal.SIGSTOP)
+                try:
+                    for _ in range(3):  # one for each node
+                        self.assertEqual(client.Read(address=ADDRESSES[1], length=1).data, b"x")
+                finally:
+                    grid.servers[0].kill(signal.SIGCONT)
+                grid.kill(1)
+                waiting = client.start("Read", address=ADDRESSES[1], length=1)
+                idle(0.5)
+                grid.restart(1)
+                self.assertEqual(waiting.result().data, b"x")
 
 
 if __name__ == "__main__":
