@@ -247,6 +247,12 @@ static bool detect_tls(struct handshake *handshake)
         start_lingering(handshake);
         return false;
     }
+    if (first != CHANNEL_TLS_BYTE && channel_is_http2(&handshake->channel)) {
+        err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Give the gRPC client the grid's ca.crt, and a certificate and "
+                "key from 'mcomp cert user NAME'");
+        reject_peer(handshake, &reason);
+        return false;
+    }
     if (first != CHANNEL_TLS_BYTE) {
         err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
                 "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 do not support TLS");

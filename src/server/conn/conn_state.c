@@ -148,7 +148,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->caller.claim = &conn->claim;
     oplog_client_set(&conn->caller.client, fd);
     conn->unproven = conn->caller.client.family == AF_UNIX;
-    conn->is_fresh = !conn->unproven && gateway_is_enabled();
+    conn->is_fresh = !conn->unproven && gateway_is_started();
     if (conn->unproven)
         unix_enlarge_send_buffer(fd);
     conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);

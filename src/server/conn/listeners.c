@@ -39,7 +39,7 @@ enum mcomp_status listeners_bind(struct listeners *listeners, const struct confi
     enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
     if (code != MCOMP_OK)
         return code;
-    listeners->listener.serve_http2 = gateway_is_enabled() ? serve_http2 : NULL;
+    listeners->listener.serve_http2 = gateway_is_started() ? serve_http2 : NULL;
     code = metrics_bind(&listeners->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
         listener_close(&listeners->listener);

@@ -21,7 +21,9 @@
 #define INBOX_BYTES_MAX (64u << 20) /* bounds the connections that wait for a busy gateway */
 #define ARRIVAL_BYTES 16384u        /* what each of them counts, besides its input */
 
-#define STARTING_TEXT "this process is waiting to join the grid: connect to another node, and see 'mcomp status' for the reason"
+#define STARTING_TEXT "the node is starting: connect to another node"
+#define JOINING_TEXT "this process is waiting to join the grid: connect to another node, and see 'mcomp status' for the reason"
+#define DISABLED_TEXT "gRPC is turned off on this node: remove grpc = false from the section server of mcomp.cfg, and restart the server"
 #define STOPPED_TEXT "the node is shutting down: connect to another node"
 
 enum phase { PHASE_STARTING, PHASE_OPEN, PHASE_STOPPING, PHASE_STOPPED };
@@ -30,7 +32,7 @@ enum phase { PHASE_STARTING, PHASE_OPEN, PHASE_STOPPING, PHASE_STOPPED };
 struct arrival {
     STAILQ_ENTRY(arrival) link;
     struct channel channel;
-    enum mcomp_status refusal; /* unless this is OK, `input` is the reason, with its NUL */
+    struct err refusal; /* OK if it is to be served */
     size_t bytes;
     uint8_t input[];
 };
@@ -41,22 +43,23 @@ static struct {
     /* set by gateway_start() */
     const struct config *config;
     uint32_t node;
-    struct ev_loop *loop; /* NULL if the gateway is off. Never destroyed, since a worker thread may wake it until the process exits */
+    struct ev_loop *loop; /* NULL before gateway_start(). Never destroyed, since a worker thread may wake it until the process exits */
     pthread_t thread;
     bool is_joinable;
     ev_async wake;
 
     pthread_mutex_t lock; /* guards the fields up to `stopped_arg` */
     enum phase phase;
-    bool has_served;      /* a connection has arrived while it was open */
+    bool is_joining;
+    bool has_served;      /* a connection has been queued */
     struct arrival_list inbox;
     size_t inbox_bytes;
     void (*stopped)(void *arg);
     void *stopped_arg;
 
     /* the gateway's thread only */
-    struct dispatcher *dispatcher; /* These two are created for the first connection. */
-    struct http2_server *http2;
+    struct http2_server *http2;    /* created for the first connection */
+    struct dispatcher *dispatcher; /* created for the first one that is served */
     uint32_t rights_version;
     bool has_busy_workers;
     ev_timer stop_timer;
@@ -73,19 +76,25 @@ static void refuse(struct channel *channel, enum mcomp_status code, const char *
 
 /* ---- the gateway's thread ---- */
 
-static enum mcomp_status create_service(struct err *err)
+static enum mcomp_status create_transport(struct err *err)
 {
     const struct config *config = gateway.config;
-    if (!gateway.dispatcher)
-        gateway.dispatcher = dispatcher_create(gateway.loop, config, gateway.node, err);
-    if (!gateway.dispatcher)
-        return err->code;
     uint64_t buffers = config->server.max_buffers / BUFFERS_DIVISOR;
-    const struct http2_options options = {.max_connections = config->server.max_connections, .max_buffers = buffers > BUFFERS_MIN ? buffers : BUFFERS_MIN,
+    const struct http2_options options = {.max_connections = config->server.grpc ? config->server.max_connections : 0,
+                                          .max_buffers = buffers > BUFFERS_MIN ? buffers : BUFFERS_MIN,
                                           .stall_timeout_ns = config->server.stall_timeout_ns, .idle_timeout_ns = config->server.idle_timeout_ns,
-                                          .service = *dispatcher_service(gateway.dispatcher), .stats = &gateway.stats};
+                                          .stats = &gateway.stats};
     gateway.http2 = http2_server_create(gateway.loop, &options);
     return gateway.http2 ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the gateway is out of memory: try again later");
+}
+
+static enum mcomp_status create_service(struct err *err)
+{
+    gateway.dispatcher = dispatcher_create(gateway.loop, gateway.config, gateway.node, err);
+    if (!gateway.dispatcher)
+        return err->code;
+    http2_server_set_service(gateway.http2, dispatcher_service(gateway.dispatcher));
+    return MCOMP_OK;
 }
 
 /** Serves the connections in the inbox, and returns the phase in which they were taken. */
@@ -102,10 +111,12 @@ static enum phase adopt_arrivals(void)
         next = STAILQ_NEXT(arrival, link);
         if (phase == PHASE_STOPPED)
             refuse(&arrival->channel, MCOMP_UNAVAILABLE, STOPPED_TEXT);
-        else if (!gateway.http2 && create_service(&err) != MCOMP_OK)
+        else if (!gateway.http2 && create_transport(&err) != MCOMP_OK)
             refuse(&arrival->channel, err.code, err.text);
-        else if (arrival->refusal != MCOMP_OK)
-            http2_server_refuse(gateway.http2, arrival->channel, arrival->refusal, (const char *)arrival->input);
+        else if (arrival->refusal.code != MCOMP_OK)
+            http2_server_refuse(gateway.http2, arrival->channel, &arrival->refusal, arrival->input, arrival->bytes);
+        else if (!gateway.dispatcher && create_service(&err) != MCOMP_OK)
+            refuse(&arrival->channel, err.code, err.text);
         else
             http2_server_adopt(gateway.http2, arrival->channel, arrival->input, arrival->bytes);
         free(arrival);
@@ -136,7 +147,8 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events U
         ev_break(loop, EVBREAK_ALL);
     } else if (phase == PHASE_STOPPING && !ev_is_active(&gateway.stop_timer)) {
         ev_timer_start(loop, &gateway.stop_timer);
-        dispatcher_begin_shutdown(gateway.dispatcher);
+        if (gateway.dispatcher)
+            dispatcher_begin_shutdown(gateway.dispatcher);
         http2_server_drain(gateway.http2, drained_cb, NULL);
     }
 }
@@ -149,8 +161,9 @@ static void *gateway_main(void *arg UNUSED)
     gateway.phase = PHASE_STOPPED;
     pthread_mutex_unlock(&gateway.lock);
     (void)adopt_arrivals();
-    if (gateway.http2) {
+    if (gateway.dispatcher)
         dispatcher_fail_calls(gateway.dispatcher);
+    if (gateway.http2) {
         http2_server_close_all(gateway.http2);
         http2_server_free(gateway.http2);
     }
@@ -167,8 +180,6 @@ static void *gateway_main(void *arg UNUSED)
 enum mcomp_status gateway_start(const struct config *config, uint32_t node, struct err *err)
 {
     sigset_t before;
-    if (!config->server.grpc)
-        return MCOMP_OK;
     gateway.config = config;
     gateway.node = node;
     gateway.loop = ev_loop_new(EVFLAG_AUTO);
@@ -184,6 +195,12 @@ enum mcomp_status gateway_start(const struct config *config, uint32_t node, stru
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the gateway's thread");
 }
 
+void gateway_set_joining(bool is_joining)
+{
+    LOCK_GUARD(&gateway.lock);
+    gateway.is_joining = is_joining;
+}
+
 void gateway_open(void)
 {
     LOCK_GUARD(&gateway.lock);
@@ -196,26 +213,37 @@ uint32_t gateway_descriptors_max(const struct config *config)
     /* A per-user client has a queue for the loop and one for each worker thread, and each of them connects to each node. */
     uint32_t clients = (uint32_t)config->users + SPARE_CLIENTS, per_client = 4 + (1 + BLOCKING_GROUP_THREADS_MAX) * config_listed_nodes(config);
     uint32_t extra = HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS + LISTENER_UNDECIDED_MAX;
-    return config->server.grpc ? config->server.max_connections + extra + clients * per_client : 0;
+    return config->server.grpc ? config->server.max_connections + extra + clients * per_client : extra;
 }
 
-bool gateway_is_enabled(void)
+bool gateway_is_started(void)
 {
     return gateway.loop != NULL;
 }
 
-/** Queues a connection for the gateway's thread. Returns NULL, or the reason why it cannot. */
-static const char *queue_arrival(struct channel channel, enum mcomp_status refusal, const void *input, size_t bytes)
+bool gateway_is_enabled(void)
+{
+    return gateway_is_started() && gateway.config->server.grpc;
+}
+
+/** Queues a connection for the gateway's thread, which refuses it unless `code` is OK. Returns NULL, or the reason why it cannot be queued. */
+static const char *queue_arrival(struct channel channel, enum mcomp_status code, const char *reason, const void *input, size_t bytes)
 {
     LOCK_GUARD(&gateway.lock);
-    if (gateway.phase == PHASE_STARTING)
+    if (gateway.phase == PHASE_STARTING && !gateway.is_joining) /* this is brief, so make clients try another address, and fail no call */
         return STARTING_TEXT;
     if (gateway.phase == PHASE_STOPPED)
         return STOPPED_TEXT;
     struct arrival *arrival = gateway.inbox_bytes < INBOX_BYTES_MAX ? malloc(sizeof *arrival + bytes) : NULL;
     if (!arrival)
         return "the gateway cannot keep up with new connections: try again later";
-    *arrival = (struct arrival){.channel = channel, .refusal = refusal, .bytes = bytes};
+    *arrival = (struct arrival){.channel = channel, .bytes = bytes};
+    if (!gateway.config->server.grpc)
+        err_set(&arrival->refusal, MCOMP_UNIMPLEMENTED, DISABLED_TEXT);
+    else if (code != MCOMP_OK)
+        err_set(&arrival->refusal, code, "%s", reason);
+    else if (gateway.phase == PHASE_STARTING)
+        err_set(&arrival->refusal, MCOMP_UNAVAILABLE, JOINING_TEXT);
     if (bytes > 0)
         memcpy(arrival->input, input, bytes);
     STAILQ_INSERT_TAIL(&gateway.inbox, arrival, link);
@@ -226,7 +254,7 @@ static const char *queue_arrival(struct channel channel, enum mcomp_status refus
 
 void gateway_adopt(struct channel channel, const uint8_t *input, size_t bytes)
 {
-    const char *reason = queue_arrival(channel, MCOMP_OK, input, bytes);
+    const char *reason = queue_arrival(channel, MCOMP_OK, NULL, input, bytes);
     if (reason)
         refuse(&channel, MCOMP_UNAVAILABLE, reason);
     else
@@ -236,7 +264,7 @@ void gateway_adopt(struct channel channel, const uint8_t *input, size_t bytes)
 void gateway_refuse(struct channel *channel, enum mcomp_status code, const char *reason)
 {
     /* Other refusals mean that the process lacks descriptors or memory, so the connection must go at once. */
-    if (code != MCOMP_UNAUTHENTICATED || queue_arrival(*channel, code, reason, strlen(reason) + 1) != NULL) {
+    if (code != MCOMP_UNAUTHENTICATED || queue_arrival(*channel, code, reason, NULL, 0) != NULL) {
         http2_send_refusal(channel, code, reason);
         return;
     }
@@ -247,7 +275,7 @@ void gateway_refuse(struct channel *channel, enum mcomp_status code, const char 
 void gateway_divert_stream(struct stream *stream)
 {
     struct channel channel;
-    if (!gateway_is_enabled() || !is_http2_preface(stream->in, stream->in_used) || is_unix_socket(stream->channel.fd))
+    if (!gateway_is_started() || !is_http2_preface(stream->in, stream->in_used) || is_unix_socket(stream->channel.fd))
         return;
     stream_release(stream, &channel);
     gateway_adopt(channel, stream->in, stream->in_used);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The gRPC gateway: a thread that serves the HTTP/2 connections of this process's port.
  *
- *  It belongs to the process and not to the server, so its callers stay connected when the process changes its role. With `server.grpc = false`, or before
- *  gateway_start(), it accepts no connections, and these functions do nothing. */
+ *  It belongs to the process and not to the server, so its callers stay connected when the process changes its role. With `server.grpc = false`, it only
+ *  tells callers so. Before gateway_start(), these functions do nothing. */
 #ifndef SERVER_GATEWAY_GATEWAY_H
 #define SERVER_GATEWAY_GATEWAY_H
 
@@ -14,6 +14,9 @@
  *  threads start. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status gateway_start(const struct config *config, uint32_t node, struct err *err);
 
+/** Tells whether the process has failed to join the grid, and keeps trying. That may take long, so calls then fail with the reason. */
+void gateway_set_joining(bool is_joining);
+
 /** Starts serving. Call it once the process is a member of the grid. */
 void gateway_open(void);
 
@@ -21,6 +24,9 @@ void gateway_open(void);
 uint32_t gateway_descriptors_max(const struct config *config);
 
 /** Returns true if connections may be passed to the gateway. Thread-safe. */
+bool gateway_is_started(void);
+
+/** Returns true if the gateway is started and `server.grpc` is on. Thread-safe. */
 bool gateway_is_enabled(void);
 
 /** Takes ownership of a TCP connection. `input` is what has been read from it so far, and is copied. Thread-safe. */

@@ -201,6 +201,7 @@ static void notify_manager(struct lobby *lobby)
     char reason[JOIN_TEXT_BYTES];
     if (lobby->has_notified || !membership_reason(reason)[0])
         return;
+    gateway_set_joining(true);
     notify_ready();
     notify_long_work(true); /* until process_start() */
     lobby->has_notified = true;
@@ -249,6 +250,7 @@ enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, 
     ev_timer_start(loop, &lobby.tick);
     ev_run(loop, 0);
     ev_timer_stop(loop, &lobby.tick);
+    gateway_set_joining(false);
     metrics_expect_long_work(listeners->metrics);
     return signals_stop_pending() ? err_set(err, MCOMP_ABORTED, "the process was asked to stop") : MCOMP_OK;
 }

@@ -228,12 +228,11 @@ class Limits(TransportCase):
             self.assertIn("another user needs", wait_until(find_evicted)[0].goaways[-1].text)
 
     def test_the_gateway_can_be_switched_off(self):
-        with Grid(server="grpc = false", tls=False) as grid, wire.Connection(grid.port(), hello=False, tls=False) as connection:
-            connection.raw(http2.PREFACE + bytes(81 - len(http2.PREFACE)))
-            self.assertEqual(connection.receive()["status"], "INVALID_ARGUMENT")
-        with Grid(server="grpc = false", tls=True) as grid:
-            with Http2(grid.port(), grid.authorities[grid.name].certificate("admin-test"), greet=False) as connection:
-                self.assertIsNone(connection.socket.selected_alpn_protocol())
+        for tls in (False, True):
+            with self.subTest(tls=tls), Grid(server="grpc = false", tls=tls) as grid:
+                options = {"certificate": grid.authorities[grid.name].certificate("admin-test")} if tls else {}
+                self.assert_refused(Status.UNIMPLEMENTED, "gRPC is turned off", grid.port(), **options)
+                wait_until(lambda grid=grid: "gRPC is turned off" in grid.servers[0].log())
 
 
 class Security(TransportCase):
@@ -253,7 +252,7 @@ class Security(TransportCase):
             of_ana, of_bo, of_late = (self.connect(port, certificate=user, alpn=("grpc-exp", "h2")) for user in (ana, bo, late))
             admin = self.connect(port, certificate=authority.certificate("admin-test"), alpn=())
             self.assertEqual(of_ana.socket.selected_alpn_protocol(), "h2")
-            self.assert_refused(Status.UNAUTHENTICATED, "only connections with TLS", port)
+            self.assert_refused(Status.UNAUTHENTICATED, "only connections with TLS. Give the gRPC client", port)
             stranger = authority.user("stranger")
             self.assert_refused(Status.UNAUTHENTICATED, "stranger", port, certificate=stranger)
 
@@ -324,8 +323,7 @@ class Lifecycle(TransportCase):
             added = grid.list_node()
             grid.start_added(added)
             grid.servers[added].wait_notice("READY=1")
-            with Http2(grid.port(added)) as connection:
-                self.assertIn("waiting to join", connection.until_closed().text)
+            self.assert_refused(Status.UNAVAILABLE, "waiting to join", grid.port(added))
             with Client(grid, node=added) as client, self.assertRaises(grpc.RpcError) as caught:
                 client.stub("GetGrid")(api.GetGridRequest(), timeout=PATIENCE_S)
             self.assertEqual(caught.exception.code(), Status.UNAVAILABLE)

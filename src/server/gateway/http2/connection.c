@@ -416,7 +416,7 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
 void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason, const uint8_t *input, size_t bytes)
 {
     struct http2_server *server = connection->server;
-    if (code != MCOMP_UNAVAILABLE && server->refusing < HTTP2_CLOSING_CONNECTIONS)
+    if (!server->is_draining && server->refusing < HTTP2_CLOSING_CONNECTIONS)
         connection->refusal = refusal_start(&connection->channel, code, reason);
     if (!connection->refusal) {
         http2_send_refusal(&connection->channel, code, reason);

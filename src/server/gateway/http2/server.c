@@ -124,12 +124,14 @@ void http2_server_adopt(struct http2_server *server, struct channel channel, con
         connection_refuse(connection, code, reason, input, bytes);
 }
 
-void http2_server_refuse(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason)
+void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason, const uint8_t *input, size_t bytes)
 {
-    struct http2_connection *connection = add_connection(server, channel, code, reason);
+    struct http2_connection *connection = add_connection(server, channel, reason->code, reason->text);
     stat_add(&server->options.stats->refused, 1);
+    if (reason->code != MCOMP_UNAUTHENTICATED && log_limit_allow(&server->log_limit, "gateway")) /* the listener has logged those */
+        log_err(LOG_WARN, "gateway", "accept", "", reason);
     if (connection)
-        connection_refuse(connection, code, reason, NULL, 0);
+        connection_refuse(connection, reason->code, reason->text, input, bytes);
 }
 
 void http2_server_check_access(struct http2_server *server)
@@ -168,6 +170,11 @@ struct http2_server *http2_server_create(struct ev_loop *loop, const struct http
     server->timer.data = server->flusher.data = server;
     ev_prepare_start(loop, &server->flusher);
     return server;
+}
+
+void http2_server_set_service(struct http2_server *server, const struct grpc_service *service)
+{
+    server->options.service = *service;
 }
 
 void http2_server_drain(struct http2_server *server, void (*done)(void *arg), void *arg)

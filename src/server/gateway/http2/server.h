@@ -33,11 +33,14 @@ struct http2_server;
 /** Returns NULL if out of memory. Responses are written by an ev_prepare watcher of the lowest priority, once for each iteration of the loop. */
 MUST_CHECK struct http2_server *http2_server_create(struct ev_loop *loop, const struct http2_options *options);
 
+/** Sets options.service. Until there is one, the server can only refuse connections. */
+void http2_server_set_service(struct http2_server *server, const struct grpc_service *service);
+
 /** Takes ownership of a connection, and serves or refuses it. `input` is what has been read from it so far. */
 void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes);
 
-/** Takes ownership of a connection whose input has not been read, and fails its first calls with this status before it closes it. */
-void http2_server_refuse(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason);
+/** Takes ownership of a connection, and fails its first calls with this error before it closes it. */
+void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason, const uint8_t *input, size_t bytes);
 
 /** Closes the connections whose users have lost their rights, or that an administrator has asked to close. */
 void http2_server_check_access(struct http2_server *server);
