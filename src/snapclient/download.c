@@ -116,7 +116,9 @@ static enum mcomp_status set_no_source_error(const struct download *download, st
     if (!cause)
         return err_set(err, MCOMP_NOT_FOUND, "there is no file %s here, nor on any node (asked: %s): 'mcomp snapshot list' shows all snapshots",
                        download->name, missing);
-    return err_set(err, cause->code, "no node gives %s (not on: %s): %s", download->name, missing[0] ? missing : "-", cause->text);
+    if (!missing[0])
+        return err_set(err, cause->code, "cannot fetch %s: %s", download->name, cause->text);
+    return err_set(err, cause->code, "cannot fetch %s (not on: %s): %s", download->name, missing, cause->text);
 }
 
 static uint32_t count_responses(const struct download *download)

@@ -30,7 +30,7 @@ static bool fill_table(struct table *table, const struct mcomp_lock_holder *hold
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
-        snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, holders[i].name);
+        snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, holders[i].name[0] ? holders[i].name : "(unnamed)");
         snprintf(row[COLUMN_HELD].text, TABLE_CELL_BYTES, "%s", units_format_duration(holders[i].held_ms * 1000000, held));
         snprintf(row[COLUMN_USER].text, TABLE_CELL_BYTES, "%s", holders[i].user);
     }

@@ -55,6 +55,7 @@ struct patient {
     struct mcomp_copy_state copy;   /* zero: one copy is all that the node is to have, or it has not told */
     struct mcomp_journal journal;   /* zero: it has none, or has not told */
     char journal_warning[256];      /* about the journal's file system, or empty */
+    char server[64];                /* its program and version; empty if unknown */
     uint64_t oplog_dropped;         /* lines of its operation log */
     uint64_t delay_ns;              /* for which its server did not get the processor */
     enum mcomp_restore_state restore_state;
@@ -115,6 +116,7 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
         patient->security = (struct mcomp_security){0};
     struct mcomp_node_status status;
     if (mcomp_node_status(doctor->grid, patient->node, &status, timeout_ms, &ignored) == MCOMP_OK) {
+        snprintf(patient->server, sizeof patient->server, "%s", status.server);
         patient->oplog_dropped = status.oplog_dropped;
         patient->restore_state = status.restore_state;
     }
@@ -219,6 +221,21 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
                  "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and restart the server",
                  i, ours.path);
     config_free(&ours);
+}
+
+static void check_versions(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    const struct patient *first = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!patients[i].server[0])
+            continue;
+        first = first ? first : &patients[i];
+        if (strcmp(first->server, patients[i].server) != 0) {
+            find(doctor, GRADE_HINT, "versions", "node %" PRIu32 " runs %s, but node %" PRIu32 " runs %s: upgrade all servers before you use new features, "
+                 "such as gRPC", first->node, first->server, i, patients[i].server);
+            return;
+        }
+    }
 }
 
 /** The node looked at its clock somewhere between our question and its answer. */
@@ -640,6 +657,7 @@ static enum cli_exit examine(struct doctor *doctor)
     uint32_t count = grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), ask, doctor);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, count);
+        check_versions(doctor, patients, count);
         check_clocks(doctor, patients, count);
         growth_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
     }

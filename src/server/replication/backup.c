@@ -221,7 +221,8 @@ static void start_spinning(struct backup *backup)
 static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTES])
 {
     const struct config_node *node = &backup->config->node[backup->node];
-    bool second = backup->row.side == COUNCIL_SECOND, primary_is_down = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS && !backup->row.has_backup;
+    bool second = backup->row.side == COUNCIL_SECOND, is_alone = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS;
+    bool primary_is_down = is_alone && !backup->row.has_backup;
     uint64_t total = backup->replay ? atomic_load(&backup->replay->total) : 0;
     if (total)
         snprintf(text, REPLY_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal (%.0f %%): try again", backup->node,
@@ -233,7 +234,9 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
     else
         snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
                  second ? node->second_address.text : node->address.text,
-                 primary_is_down ? ", which does not answer: start it, or replace its machine if that will not come back" : "");
+                 primary_is_down ? ", which does not answer: start it, or replace its machine if that will not come back"
+                 : is_alone      ? ", which seems to be down: a takeover needs a majority of the council, see 'mcomp copies'"
+                                 : "");
 }
 
 static struct outgoing *build_redirect(const struct backup *backup, uint64_t id)

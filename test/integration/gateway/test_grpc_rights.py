@@ -198,6 +198,19 @@ class Users(RightsCase):
         self.assert_refused(Status.PERMISSION_DENIED, "user reader may not read", reader.DescribeResource, region="r")
         self.assertEqual(nobody.Get(dictionary="d", key="k").entry.value.integer, 7)
 
+    def test_a_waiting_acquisition_is_refused_when_its_right_is_withdrawn(self):
+        self.addCleanup(self.reload, USERS)
+        self.reload(USERS | {"clerk": 'read = "all"  write = "all"'})
+        admin, clerk = self.connect(), self.connect("clerk")
+        held = admin.AcquireLock(lock="r+128")
+        waiting = clerk.start("AcquireLock", lock="r+128", wait_ms=30000)
+        wait_until(lambda: waiting.done() or admin.WatchLock(lock="r+128").waiter_count, what="the call to wait")
+        self.reload(USERS)
+        if waiting.code() != Status.OK:  # the administrator's lease may have expired
+            self.assertEqual((waiting.code(), is_not_applied(waiting)), (Status.PERMISSION_DENIED, True), waiting.details())
+        admin.ReleaseLock(lock_token=held.lock_token)
+        wait_until(lambda: not (state := admin.WatchLock(lock="r+128")).waiter_count + state.holder_count, what="the lock to be free")
+
     def test_revoked_and_removed_users_are_disconnected(self):
         self.addCleanup(self.reload, USERS)
         lost = self.authority.admin("lost")
@@ -265,6 +278,7 @@ class PreviousRelease(RightsCase):
             self.restart_server(1 - old, [])
             for who in ("nobody", "clerk"):
                 self.assert_all_refused(self.connect(who, 1 - old), too_old | {Status.PERMISSION_DENIED: f"user {who} may not"})
+        self.assertRegex(self.grid.mcomp("doctor", check=False).stdout.decode(), r"hint +versions +node 0 runs mcompd/0\.3\.0, but node 1 runs mcompd/")
         admin = self.connect(node=1)
         for method in sorted(set(self.requests) - OPEN_TO_ALL - {"DropResource"}):
             with self.subTest(f"{method} by an administrator"):
