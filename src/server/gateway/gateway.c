@@ -88,8 +88,12 @@ static enum mcomp_status create_transport(struct err *err)
     return gateway.http2 ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the gateway is out of memory: try again later");
 }
 
-static enum mcomp_status create_service(struct err *err)
+/** Creates what this connection needs, unless it exists. A refusal needs no dispatcher. */
+static enum mcomp_status prepare_for(const struct arrival *arrival, struct err *err)
 {
+    enum mcomp_status code = gateway.http2 ? MCOMP_OK : create_transport(err);
+    if (code != MCOMP_OK || gateway.dispatcher || arrival->refusal.code != MCOMP_OK)
+        return code;
     gateway.dispatcher = dispatcher_create(gateway.loop, gateway.config, gateway.node, err);
     if (!gateway.dispatcher)
         return err->code;
@@ -111,12 +115,10 @@ static enum phase adopt_arrivals(void)
         next = STAILQ_NEXT(arrival, link);
         if (phase == PHASE_STOPPED)
             refuse(&arrival->channel, MCOMP_UNAVAILABLE, STOPPED_TEXT);
-        else if (!gateway.http2 && create_transport(&err) != MCOMP_OK)
+        else if (prepare_for(arrival, &err) != MCOMP_OK)
             refuse(&arrival->channel, err.code, err.text);
         else if (arrival->refusal.code != MCOMP_OK)
             http2_server_refuse(gateway.http2, arrival->channel, &arrival->refusal, arrival->input, arrival->bytes);
-        else if (!gateway.dispatcher && create_service(&err) != MCOMP_OK)
-            refuse(&arrival->channel, err.code, err.text);
         else
             http2_server_adopt(gateway.http2, arrival->channel, arrival->input, arrival->bytes);
         free(arrival);
