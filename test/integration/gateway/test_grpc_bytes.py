@@ -241,7 +241,7 @@ class Faults(GatewayCase):
     def test_a_dead_node_holds_up_only_its_own_data(self):
         with Grid(nodes=2, segment_size="8MiB") as grid, Client(grid, 1) as client:
             for i in range(5):
-                client.CreateResource(name=f"dict/lost-{i}", size_bytes=4096, region={"node": 0})
+                grid.mcomp("region", "create", f"dict/lost-{i}", 4096, "--node", 0)
             client.CreateResource(name="wide", size_bytes=NODE + MIB, region={})
             boundary = NODE - client.DescribeResource(region="wide").region.address
             grid.kill(0)
