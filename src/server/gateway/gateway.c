@@ -17,7 +17,6 @@
 #define BUFFERS_DIVISOR 4u
 #define BUFFERS_MIN (16u << 20)
 #define SPARE_CLIENTS 8u /* for administrators, and for clients that a reload has replaced */
-#define STOP_TIMEOUT_S 2.
 #define INBOX_BYTES_MAX (64u << 20) /* bounds the connections that wait for a busy gateway */
 #define ARRIVAL_BYTES 16384u        /* what each of them counts, besides its input */
 
@@ -189,7 +188,7 @@ enum mcomp_status gateway_start(const struct config *config, uint32_t node, stru
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop of the gateway");
     ev_async_init(&gateway.wake, wake_cb);
     ev_async_start(gateway.loop, &gateway.wake);
-    ev_timer_init(&gateway.stop_timer, stop_timer_cb, STOP_TIMEOUT_S, STOP_TIMEOUT_S);
+    ev_timer_init(&gateway.stop_timer, stop_timer_cb, GATEWAY_STOP_S, GATEWAY_STOP_S);
     signals_block(&before);
     int rc = pthread_create(&gateway.thread, NULL, gateway_main, NULL);
     pthread_sigmask(SIG_SETMASK, &before, NULL);

@@ -42,8 +42,10 @@ void gateway_divert_stream(struct stream *stream);
 /** Makes the gateway act on reloaded rights, and on requests to close connections. Thread-safe. */
 void gateway_wake(void);
 
-/** Starts the shutdown, which takes at most 2 s, and then calls done(arg) on the gateway's thread. Returns false, and never calls it, if there is nothing to
- *  wait for. The node should keep serving meanwhile. */
+#define GATEWAY_STOP_S 2. /* how long a shutdown waits for calls */
+
+/** Starts the shutdown, and then calls done(arg) on the gateway's thread. Returns false, and never calls it, if there is nothing to wait for.
+ *  The node should keep serving meanwhile. */
 MUST_CHECK bool gateway_begin_stop(void (*done)(void *arg), void *arg);
 
 /** Fails the remaining calls, and waits for the thread to exit. `done` is not called after this returns. May be called again. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "server/gateway/gateway.h"
 #include "server/replication/failover.h"
 
 #include <inttypes.h>
@@ -427,8 +428,8 @@ static void stop_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int ev
         log_line(LOG_INFO, "copies", "stop", "", "the node's other process stops too, so both stay in sync");
         exit_loop(failover, MCOMP_OK);
     } else {
-        if (!ev_is_active(&failover->switch_timer))
-            start_timer(failover, &failover->switch_timer, SWITCH_TIMEOUT_S);
+        if (!ev_is_active(&failover->switch_timer)) /* the primary first stops its gateway */
+            start_timer(failover, &failover->switch_timer, GATEWAY_STOP_S + SWITCH_TIMEOUT_S);
         start_timer(failover, &failover->stop_timer, STOP_POLL_S);
     }
 }
