@@ -363,6 +363,7 @@ class Api(unittest.TestCase):
             self.assertEqual(status, 200, body)
             self.assertEqual(grid.mcomp("dict", "list", "visitors").stdout.count(b"before"), 40)
 
+    @unittest.skipIf(os.environ.get("MCOMP_SANITIZE") == "thread", "with ThreadSanitizer, a restore needs most of the page's timeout in CPU time")
     def test_a_snapshot_is_downloaded_and_restored(self):
         with Grid(segment_size="4MiB", snapd=True) as grid, Web(grid, "--write") as web:
             origin = {"Origin": f"http://127.0.0.1:{web.port.number}"}
