@@ -8,7 +8,7 @@
 
 #include "snapclient/exchange.h"
 
-/** What the next step does. */
+/** The action that the next call of take_step() performs. */
 enum take_state {
     TAKE_FIND_LEADER,   /* connects to the leader */
     TAKE_FOLLOW_LEADER, /* connects to the leader that a node has named */
@@ -28,7 +28,7 @@ struct take {
     struct exchange order, watch;
     exchange_response *round;  /* owned; the response to the last poll, or NULL */
     exchange_response *result; /* owned; in TAKE_DONE, the response to TakeSnapshot */
-    uint32_t leader;           /* for TAKE_FOLLOW_LEADER */
+    uint32_t leader;           /* node to which TAKE_FOLLOW_LEADER connects */
     unsigned moves;            /* changes of the leader so far */
     unsigned unanswered;       /* requests without a response, each of which may lead to a snapshot */
 };

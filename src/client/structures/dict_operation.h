@@ -23,7 +23,7 @@ struct dict_request {
     int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
     union {
         mcomp_callback callback;      /* NULL for a blocking call */
-        dict_callback *dict_callback; /* for dict_submit(), as are the next two fields */
+        dict_callback *dict_callback; /* callback of dict_submit(), which also uses `result` and `value` */
     };
     struct wire_dict_result result;
     struct mcomp_value value; /* owned; a copy of the bytes that a step has returned */

@@ -80,7 +80,7 @@ struct wire_dict_result {
     bool found;
     struct wire_value value; /* the entry's value, or the sum after an ADD */
     uint64_t version, left_ms; /* of the entry */
-    uint64_t stored_version; /* of the value that a step has stored */
+    uint64_t stored_version; /* version of the value that a step has stored */
     bool allowed;            /* this and the next two fields are the result of ALLOW */
     uint32_t remaining;
     uint64_t retry_after_ms;

@@ -20,7 +20,7 @@ struct blocking_task {
     void (*work)(struct blocking_task *task); /* runs on a worker thread */
     void (*done)(struct blocking_task *task); /* runs afterwards, on the gateway's thread */
     enum blocking_speed speed;
-    bool is_waiting; /* for a thread; it can still be withdrawn */
+    bool is_waiting; /* the task waits for a thread, and can still be withdrawn */
     struct blocking_group *group;
     TAILQ_ENTRY(blocking_task) link;
 };

@@ -16,7 +16,7 @@
 
 #define BUFFERS_DIVISOR 4u
 #define BUFFERS_MIN (16u << 20)
-#define SPARE_CLIENTS 8u /* for administrators, and for clients that a reload has replaced */
+#define SPARE_CLIENTS 8u /* extra per-user clients: for administrators, and those that a reload has replaced */
 #define INBOX_BYTES_MAX (64u << 20) /* bounds the connections that wait for a busy gateway */
 #define ARRIVAL_BYTES 16384u        /* what each of them counts, besides its input */
 

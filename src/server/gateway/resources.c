@@ -36,7 +36,7 @@ struct handle {
 struct resource_hold {
     struct resource_hold *next;
     struct handle *handle;
-    unsigned refusals; /* that this call has had for this name */
+    unsigned refusals; /* number of refusals that this call has had for this name */
 };
 
 struct waiter {
@@ -76,7 +76,7 @@ struct entry {
     char name[RESOURCE_NAME_BYTES];
     struct handle *handle; /* NULL if it is not open */
     struct lookup *lookup; /* NULL if none is in progress */
-    uint32_t timeout_ms;   /* of the next lookup */
+    uint32_t timeout_ms;   /* timeout of the next lookup */
     struct err timeout;    /* why the last lookup timed out; its code is OK if it did not */
     TAILQ_HEAD(, waiter) waiters;
 };

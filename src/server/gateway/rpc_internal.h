@@ -48,7 +48,7 @@ struct rpc {
     uint8_t *encoded_request;     /* owned; the bytes fields of the request point into it */
     uint8_t *free_at;             /* in `first_block`, or in one of `blocks` */
     size_t free_bytes, charged_bytes;
-    size_t credit_bytes;          /* of a root: charged to the stream, and since freed by nested calls */
+    size_t credit_bytes;          /* in a root call: bytes charged to the stream that nested calls have since freed */
     struct rpc_block *blocks;
     struct rpc_cleanup *cleanups;
     struct resource_hold *holds;  /* see resources.c */

@@ -48,7 +48,7 @@ struct snapshot_writer {
     struct written_block *block; /* owned; count of room */
     size_t block_count, block_room;
     struct sink *sink;      /* owned; all that goes to fd but the header; NULL: not open */
-    snapshot_output *output; /* for a stream, which has no fd, paths or sink; otherwise NULL */
+    snapshot_output *output; /* receives the bytes of a stream, which has no fd, paths or sink; otherwise NULL */
     void *output_arg;
     uint64_t header_pages;  /* pages that the header of a stream has announced */
     uint32_t header_crc;

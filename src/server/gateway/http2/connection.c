@@ -15,10 +15,10 @@
 #define STREAM_WINDOW_BYTES (GRPC_MESSAGE_BYTES_MAX + 1 + GRPC_PREFIX_BYTES) /* Flow control does not limit memory: reservations do. */
 #define CONNECTION_WINDOW_BYTES (64 << 20)
 #define QUEUED_FRAMES_MAX (4u * HTTP2_STREAMS_MAX) /* Input waits while more frames than this cannot be written. */
-#define BATCHES_MAX 8u                             /* of output in one flush, so that other connections get their turn */
+#define BATCHES_MAX 8u                             /* output batches in one flush, so that other connections get their turn */
 #define KEEPALIVE_S 900
 #define NOTICE_NS 250000000u    /* The final GOAWAY follows after this time, even if the peer does not answer the PING. */
-#define REFUSING_NS 500000000u  /* for the first calls of a refused client to arrive */
+#define REFUSING_NS 500000000u  /* time allowed for the first calls of a refused client to arrive */
 #define TRIM_NS 1000000000u     /* TLS buffers are released after this much idle time. */
 #define SHORTAGE_NS 2000000000u /* replaces stall_timeout for unread responses while memory is short */
 

@@ -25,7 +25,7 @@
 
 /* Timeouts count ticks of a timer, so that the time in which this process did not run is not held against its callers. */
 #define TICK_MS 250u
-#define CLOSE_TICKS 8u /* for a peer to read our last frames, or to finish its calls after an eviction */
+#define CLOSE_TICKS 8u /* time allowed for a peer to read our last frames, or to finish its calls after an eviction */
 
 #define HTTP2_NO_MEMORY_TEXT "the gateway's buffers are full: try again later, make fewer large calls at a time, or raise server.max_buffers"
 
@@ -33,7 +33,7 @@
 struct http2_share {
     LIST_ENTRY(http2_share) link;
     uint32_t refs;
-    uint32_t connections; /* that hold a slot */
+    uint32_t connections; /* number of connections that hold a slot */
     uint64_t bytes;
     char name[IDENTITY_TEXT_BYTES];
 };
@@ -64,14 +64,14 @@ struct grpc_stream {
     void *service_state;
     uint64_t progress_tick; /* when the request or the response last advanced */
     size_t charged;         /* by the service */
-    size_t reserved;        /* for the next response, beyond the initial reservation */
+    size_t reserved;        /* bytes reserved for the next response, beyond the initial reservation */
 
     /* the request */
     char path[GRPC_PATH_BYTES]; /* empty if it is too long */
     size_t header_bytes;
     bool is_post, is_grpc, is_compressed, has_bad_timeout;
     bool takes_stream;
-    bool has_message; /* of a unary call: `message` is complete */
+    bool has_message; /* the request `message` of a unary call is complete */
     uint64_t deadline_ns; /* monotonic, or 0 */
     uint8_t prefix[GRPC_PREFIX_BYTES], prefix_used;
     uint8_t *message; /* owned; NULL until the prefix is complete */

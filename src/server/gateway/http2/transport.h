@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** gRPC over HTTP/2: connections, streams, message framing and their limits. It knows nothing of methods or of the grid.
+/** gRPC over HTTP/2: connections, streams, message framing and their limits. Independent of methods and the grid.
  *
  *  A stream is passed to the service when its first request message is complete. The service then finishes it exactly once, with grpc_stream_finish(), and it
  *  stays valid until then, even if the peer has reset it or closed the connection. Callbacks are never made from within a grpc_stream function. For the

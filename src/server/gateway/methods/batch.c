@@ -21,7 +21,7 @@
 
 struct slot {
     struct batch *batch;
-    uint8_t *buffer; /* for the encoded result: `inline_buffer`, or memory of the call */
+    uint8_t *buffer; /* holds the encoded result: `inline_buffer`, or memory of the call */
     size_t capacity;
     uint8_t inline_buffer[SLOT_BYTES];
 };

@@ -13,7 +13,7 @@ typedef void change_responder(const struct change_call *call);
 struct change_call {
     struct rpc *rpc;
     struct change change;
-    bool omit_value; /* for the responder: leave the entry's value out */
+    bool omit_value; /* the response leaves out the entry's value */
     change_responder *respond;
     struct resource *resource;
     ev_timer retry; /* runs while the call waits for memory for its response */

@@ -10,7 +10,7 @@
 /** A validated change or check. It borrows from its request. */
 struct change {
     enum resource_kind kind;  /* RESOURCE_DICTIONARY or RESOURCE_LOG */
-    ProtobufCBinaryData name; /* of that resource */
+    ProtobufCBinaryData name; /* name of the resource */
     bool creates;             /* it can add a key or an entry, so its resource must be created if needed */
     struct wire_step step;
     struct wire_dict_result result; /* set when the change has been applied */

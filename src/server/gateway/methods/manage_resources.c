@@ -17,7 +17,7 @@ struct operation_state {
     struct rpc *rpc;
     enum resource_kind kind;
     char name[RESOURCE_NAME_BYTES];
-    char region_name[MCOMP_REGION_NAME_BYTES]; /* of the region that holds it, or its first part */
+    char region_name[MCOMP_REGION_NAME_BYTES]; /* name of the region that holds the resource, or its first part */
     const Mcomp__Api__V1__CreateResourceRequest *create;
 
     /* Set by the worker thread. */

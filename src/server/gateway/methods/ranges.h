@@ -12,7 +12,7 @@ enum range_base { RANGE_BASE_NONE, RANGE_BASE_REGION, RANGE_BASE_ADDRESS };
 
 struct range {
     enum range_base base;
-    ProtobufCBinaryData name; /* of the region */
+    ProtobufCBinaryData name; /* name of the region */
     uint64_t base_address, offset, length;
 
     /* Set by range_resolve(). */

@@ -16,7 +16,7 @@
 #include "server/gateway/token.h"
 
 #define TOKEN_SEPARATOR '.'
-#define EMPTY_PAGES_MAX 16u /* that one call skips; with a prefix, a node may find nothing in a page */
+#define EMPTY_PAGES_MAX 16u /* empty pages that one call skips; with a prefix, a node may find nothing in a page */
 #define BAD_TOKEN_TEXT "page_token is not from a Scan with this dictionary and prefix: pass next_page_token unchanged, or leave it empty to start over"
 
 enum { HEADER_SEED, HEADER_PREFIX, HEADER_FIRST_HASH }; /* numbers of the first token */

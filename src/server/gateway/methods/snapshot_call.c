@@ -10,7 +10,7 @@
 
 #include "client/impersonation.h"
 
-static struct snapshot_call *calls; /* for the gateway's thread only */
+static struct snapshot_call *calls; /* list of calls in progress; used only by the gateway's thread */
 
 static bool has_reached_limit(const struct rpc *rpc, const struct snapshot_method *method)
 {

@@ -114,7 +114,7 @@ static enum mcomp_status decode_record(const Mcomp__Api__V1__Value *value, Mcomp
 struct keyed_call {
     struct rpc *rpc;
     const Mcomp__Api__V1__TransactRequest *request;
-    struct transaction_args args; /* of the nested transaction: first the caller's, then perhaps one that only stores a failure */
+    struct transaction_args args; /* arguments of the nested transaction: first the caller's, then perhaps one that only stores a failure */
     Mcomp__Api__V1__PutRequest put;
     Mcomp__Api__V1__GetRequest get;
     Mcomp__Api__V1__Value value;

@@ -16,7 +16,7 @@
 
 #define STRUCTURE_OPERATIONS_MAX 99u /* the idempotency record takes the last of libmcomp's 100 steps */
 #define BYTE_OPERATIONS_MAX 400u
-#define RESULT_BYTES_MAX 64u /* of an encoded result, without the data of a read */
+#define RESULT_BYTES_MAX 64u /* size of an encoded result, without the data of a read */
 
 #define KIND(name) MCOMP__API__V1__OPERATION__KIND_##name
 #define REASON(name) MCOMP__API__V1__FAILED_CONDITION__REASON__REASON_##name
@@ -37,7 +37,7 @@ struct operation {
     const Mcomp__Api__V1__Operation *message;
     enum operation_class class;
     Mcomp__Api__V1__FailedCondition__Reason reason; /* to report if its condition fails; an operation has at most one */
-    struct target *target;                          /* of CLASS_CHANGE and CLASS_JOB */
+    struct target *target;                          /* the structure that a CLASS_CHANGE or CLASS_JOB operation uses */
     uint32_t number;                                /* in the current attempt: of its step if it has a target, and otherwise of its compare */
     Mcomp__Api__V1__OperationResult result;
     union {

@@ -16,7 +16,7 @@ enum { PAGE_CURSOR, PAGE_QUEUE_ID }; /* numbers of a page token */
 
 struct lookup_call {
     struct rpc *rpc;
-    uint64_t queue_id; /* of the queue with which the listing began; 0 for the first page */
+    uint64_t queue_id; /* id of the queue with which the listing began; 0 for the first page */
     struct resource *queue;
     struct jobs_query query;
     struct query storage;

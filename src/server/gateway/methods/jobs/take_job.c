@@ -10,7 +10,7 @@
 #include "server/gateway/resources.h"
 
 #define FALLBACK_QUEUES_MAX 15u
-#define GIVE_BACK_MS 30000u /* long enough for a restart of the node */
+#define RETURN_JOB_TIMEOUT_MS 30000u /* timeout for returning the job of a cancelled call; it outlasts a restart of the node */
 #define OUTAGE_CHECK_S 0.05 /* how often a take checks whether its node has turned out to be unreachable */
 
 struct source {
@@ -85,7 +85,7 @@ static void give_back(void *arg, struct resource *queue)
     struct source *source = &call->sources[call->current];
     struct jobs_step step = {.kind = JOBS_RETRY, .queue_id = source->part.id, .number = call->job.number, .token = call->job.token, .refund_attempt = true};
     if (!queue || dict_first_part(&queue->jobs->structure).id != step.queue_id ||
-        jobs_execute_async(rpc_queue(call->rpc), &queue->jobs->structure.location, &step, GIVE_BACK_MS, on_given_back, call, NULL) != MCOMP_OK) {
+        jobs_execute_async(rpc_queue(call->rpc), &queue->jobs->structure.location, &step, RETURN_JOB_TIMEOUT_MS, on_given_back, call, NULL) != MCOMP_OK) {
         fail_after_take(call, MCOMP_MAYBE);
         return;
     }

@@ -24,7 +24,7 @@ struct acquisition {
     ev_timer renewal, conclusion;
     bool taking, keeping;     /* the query is in flight */
     bool acquired, abandoned; /* the node has granted the lock; the Take was interrupted, and may still wait or win at the node */
-    struct mcomp_error error; /* of the Take */
+    struct mcomp_error error; /* error of the Take request */
 };
 
 static uint32_t wait_left_ms(const struct acquisition *acquisition, uint64_t at_ns)
