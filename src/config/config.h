@@ -42,6 +42,19 @@ struct config_ranges {
     size_t count;
 };
 
+/** A region's name without its structure prefix, or the start of such names. Colons are not escaped. */
+struct config_pattern {
+    char text[65]; /* without the `*` */
+    bool is_prefix;
+};
+
+struct config_patterns {
+    struct config_pattern *item; /* owned */
+    size_t count;
+};
+
+#define CONFIG_QUOTA_ALL UINT64_MAX /* quota = "all" */
+
 #define CONFIG_REVOKED_BYTES 4096u /* of revoked serial numbers: 64 of the longest, over 100 of usual ones */
 #define CONFIG_SERIAL_BYTES 65u /* the final NUL included */
 
@@ -50,6 +63,10 @@ struct config_user {
     char name[GRID_NAME_BYTES_MAX + 1];
     uint32_t line;                    /* of its section, 1 … */
     struct config_ranges read, write; /* neither includes the other */
+    struct config_patterns names;      /* regions that the user may create, read, write, grow and drop */
+    struct config_patterns read_names; /* further regions that the user may read */
+    uint64_t quota;                   /* bytes of all regions that match `names`, or CONFIG_QUOTA_ALL */
+    uint32_t max_names;               /* directory entries of those regions */
     bool snapshots;                   /* may take and list them; with all of read fetch, with all of write restore them */
     bool monitor;                     /* may see statistics, diagnosis and who is connected; who may read all may anyway */
     char serial[CONFIG_SERIAL_BYTES]; /* small hexadecimal digits without zeros in front; only the certificate with this number counts. Empty: any */

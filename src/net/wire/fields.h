@@ -96,6 +96,12 @@ static inline enum wire_op op_of_field(unsigned number)
         [MCOMP__V1__REQUEST__OP_JOB_GET] = WIRE_OP_JOB_GET,
         [MCOMP__V1__REQUEST__OP_JOB_WAIT] = WIRE_OP_JOB_WAIT,
         [MCOMP__V1__REQUEST__OP_IMPERSONATE] = WIRE_OP_IMPERSONATE,
+        [MCOMP__V1__REQUEST__OP_CREATE_REGION] = WIRE_OP_CREATE_REGION,
+        [MCOMP__V1__REQUEST__OP_GROW_REGION] = WIRE_OP_GROW_REGION,
+        [MCOMP__V1__REQUEST__OP_DROP_REGION] = WIRE_OP_DROP_REGION,
+        [MCOMP__V1__REQUEST__OP_CHECK_NAME] = WIRE_OP_CHECK_NAME,
+        [MCOMP__V1__REQUEST__OP_QUOTAS] = WIRE_OP_QUOTAS,
+        [MCOMP__V1__REQUEST__OP_LIST_REGIONS] = WIRE_OP_LIST_REGIONS,
     };
     return number < sizeof ops ? (enum wire_op)ops[number] : WIRE_OP_NONE;
 }

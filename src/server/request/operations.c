@@ -27,6 +27,14 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_NEW_REGION_EPOCH] = {"new-region-epoch", OTHER, QUERY | OP_SLOW, RIGHT_TO_NAME, check_nothing, zero_size, small_reply_size, run_new_region_epoch},
     [WIRE_OP_END_COPIES] = {"end-copies", OTHER, OP_IDEMPOTENT, RIGHT_TO_MANAGE, check_nothing, zero_size, small_reply_size, run_end_copies},
 
+    [WIRE_OP_CREATE_REGION] = {"create-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_GROW_REGION] = {"grow-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_DROP_REGION] = {"drop-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_CHECK_NAME] = {"check-name", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_QUOTAS] = {"quotas", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+
+    [WIRE_OP_LIST_REGIONS] = {"list-regions", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+
     [WIRE_OP_READ] = {"read", COUNTER(read), READS | OP_LOGGED, RIGHT_TO_READ, check_range, range_payload_size, read_reply_size, run_read},
     [WIRE_OP_WRITE] = {"write", COUNTER(write), WRITES, RIGHT_TO_WRITE, check_range, range_payload_size, header_reply_size, run_write},
     [WIRE_OP_FETCH_ADD] = {"add", COUNTER(fetch_add), WRITES, RIGHT_TO_READ_WRITE, check_word, range_payload_size, header_reply_size, run_fetch_add},

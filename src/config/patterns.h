@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Name patterns: the settings `names` and `read_names` of a user. No I/O; all functions are thread-safe. */
+#ifndef CONFIG_PATTERNS_H
+#define CONFIG_PATTERNS_H
+
+#include "config/config.h"
+
+/** Returns the part of a region's name that patterns are matched against: the name after one `dict/`, `dict-K/`, `jobs/` or `log/`. Returns NULL for the
+ *  servers' own regions, which no pattern matches. */
+const char *patterns_strip_prefix(const char *region_name);
+
+/** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */
+bool patterns_match(const struct config_patterns *patterns, const char *region_name);
+
+/** Returns true if any user has `names` or `read_names`. */
+bool config_has_patterns(const struct config *config);
+
+#endif
