@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/names/quota.h"
+
+#include <inttypes.h>
+
+#include "base/units.h"
+#include "config/patterns.h"
+
+#define PAGE_MASK (~(uint64_t)(REGION_PAGE_BYTES - 1))
+
+uint64_t quota_round_up(uint64_t length)
+{
+    return length > PAGE_MASK ? PAGE_MASK : (length + REGION_PAGE_BYTES - 1) & PAGE_MASK;
+}
+
+struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory)
+{
+    struct quota_usage usage = {0};
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *info = &directory->entries[i].info;
+        if (!patterns_match(&user->names, info->name))
+            continue;
+        if (__builtin_add_overflow(usage.bytes, quota_round_up(info->bytes), &usage.bytes))
+            usage.bytes = PAGE_MASK;
+        usage.names++;
+    }
+    return usage;
+}
+
+static uint64_t bytes_left(const struct config_user *user, struct quota_usage usage)
+{
+    if (user->quota == CONFIG_QUOTA_ALL)
+        return UINT64_MAX;
+    return usage.bytes < user->quota ? (user->quota - usage.bytes) & PAGE_MASK : 0;
+}
+
+uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count, const struct region_directory *directory, const char *region_name)
+{
+    uint64_t least = UINT64_MAX;
+    for (size_t i = 0; i < user_count; i++) {
+        uint64_t left = patterns_match(&users[i].names, region_name) ? bytes_left(&users[i], quota_get_usage(&users[i], directory)) : UINT64_MAX;
+        least = left < least ? left : least;
+    }
+    return least;
+}
+
+static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory, struct quota_usage more, struct err *err)
+{
+    char used[UNITS_TEXT_BYTES], quota[UNITS_TEXT_BYTES], needed[UNITS_TEXT_BYTES];
+    const struct quota_usage usage = quota_get_usage(user, directory);
+    if (more.names > 0 && (uint64_t)usage.names + more.names > user->max_names)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32 ": drop something, or raise "
+                       "`max_names` in mcomp.cfg", user->name, usage.names, user->max_names);
+    if (quota_round_up(more.bytes) > bytes_left(user, usage))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s uses %s of its quota of %s, and needs %s more: drop something, or raise `quota` in mcomp.cfg",
+                       user->name, units_format_bytes(usage.bytes, used), units_format_bytes(user->quota, quota),
+                       units_format_bytes(quota_round_up(more.bytes), needed));
+    return MCOMP_OK;
+}
+
+enum mcomp_status quota_check(const struct config_user *users, size_t user_count, const struct region_directory *directory, const char *region_name,
+                              struct quota_usage more, struct err *err)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < user_count && status == MCOMP_OK; i++) {
+        if (patterns_match(&users[i].names, region_name))
+            status = check_user(&users[i], directory, more, err);
+    }
+    return status;
+}
