@@ -34,7 +34,7 @@ enum entry_offset {
     HASH_FIRST_AT = 248,
     HASH_LAST_AT = 252
 };
-enum entry_flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8 };
+enum entry_flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8, SUSPECT = 16 };
 
 /** Offsets of the fields that an extended entry stores elsewhere. */
 struct entry_layout {
@@ -161,6 +161,7 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     entry->state = (enum region_state)state;
     entry->is_protected = flags & PROTECTED;
     entry->is_extended = flags & EXTENDED;
+    entry->is_suspect = flags & SUSPECT;
     entry->placeholder = entry->is_extended ? le64_get(bytes + ADDRESS_AT) : 0;
     if (entry->is_protected)
         entry->range = (struct hash_range){le32_get(bytes + HASH_FIRST_AT), le32_get(bytes + HASH_LAST_AT)};
@@ -175,12 +176,12 @@ void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_
 {
     const struct mcomp_region_info *info = &entry->info;
     const struct entry_layout *layout = entry->is_extended ? &extended_layout : &plain_layout;
-    bool is_protected = entry->is_protected || entry->is_extended || hash_range_is_set(entry->range);
+    bool is_protected = entry->is_protected || entry->is_extended || entry->is_suspect || hash_range_is_set(entry->range);
     memset(bytes, 0, REGION_ENTRY_BYTES);
     le64_put(bytes + ID_AT, info->id);
     le32_put(bytes + STATE_AT, entry->state);
     le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u) | (is_protected ? PROTECTED : 0u) |
-                                   (entry->is_extended ? EXTENDED : 0u));
+                                   (entry->is_extended ? EXTENDED : 0u) | (entry->is_suspect ? SUSPECT : 0u));
     if (entry->is_extended) { /* Legacy clients see a region of one byte, inside the placeholder. */
         le64_put(bytes + ADDRESS_AT, entry->placeholder);
         le64_put(bytes + BYTES_AT, 1);

@@ -29,6 +29,9 @@
 #define REGION_PLACEHOLDER_NAME "mcomp/placeholder" /* the region that extended entries point to in the fields that legacy clients read */
 #define REGION_PLACEHOLDER_BYTES 64u
 #define REGION_NEEDS_NEWER_TEXT "this region needs a newer mcomp: upgrade this program to version 0.4 or later" /* for legacy clients */
+/* Format of the error for a user whose region is suspect. Takes the region's name twice. */
+#define REGION_SUSPECT_FORMAT \
+    "region %s is suspect, because a recovery could not verify whose data it holds: an administrator must drop it, or run 'mcomp region trust %s'"
 
 /** Parses a name of the form "dict-N/NAME". Returns the part number N, and stores the name of part 0 in `base_name` unless that is NULL.
  *  Returns 0 for other names. */
@@ -64,8 +67,9 @@ struct region_entry {
     uint32_t slot;
     struct mcomp_region_info info;
     struct hash_range range; /* for a part of a dictionary whose header has a hash range: that range */
-    bool is_protected;       /* legacy clients may not change the entry; implied by `range` and `is_extended` */
+    bool is_protected;       /* legacy clients may not change the entry; implied by `range`, `is_extended` and `is_suspect` */
     bool is_extended;        /* the region is on added nodes, after the directory */
+    bool is_suspect;         /* a recovery could not verify that the memory belongs to this name, so the entry grants no rights by name */
     uint64_t placeholder;    /* with is_extended: the address of the placeholder */
 };
 
