@@ -13,7 +13,7 @@ import unittest
 
 from cli import TOP, environment, run
 from lib import case, network
-from lib.grid import program
+from lib.grid import program, random_digits
 from lib.waiting import PATIENCE, wait_for_end, wait_until
 
 NO_NETWORK = network.enter()  # the generated files have fixed ports
@@ -136,7 +136,7 @@ class NextSteps(InitCase):
 
     def setUp(self):
         super().setUp()
-        self.name = f"init-test-{os.getpid()}"
+        self.name = f"init-test-{random_digits()}"
         self.daemons = []
         self.addCleanup(self.cut_power)
 

@@ -6,12 +6,12 @@ import re
 import unittest
 
 from lib import case, wire
-from lib.grid import Grid
+from lib.grid import Grid, random_digits
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PAGE = os.path.join(HERE, "..", "..", "docs", "reference", "protocol.md")
 SHOWN = b"docs-exchange"
-NAME = b"docs-%08d" % (os.getpid() % 10**8)  # as long, and no other test's
+NAME = b"docs-" + random_digits(8).encode()  # as long, and no other test's
 
 
 def exchanges():

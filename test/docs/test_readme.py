@@ -19,7 +19,7 @@ import tty
 import unittest
 
 from lib import case
-from lib.grid import Port, program
+from lib.grid import Port, program, random_digits
 from lib.waiting import PATIENCE, PATIENCE_S
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -79,7 +79,7 @@ def plain(text):
 class Readme(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(tempfile.TemporaryDirectory())
-        self.name = f"test-readme-{os.getpid()}"
+        self.name = f"test-readme-{random_digits()}"
 
     def write_config(self):
         """Copies the repository's mcomp.cfg, with a unique grid name and free ports."""

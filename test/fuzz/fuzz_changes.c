@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/le.h"
+#include "lib/run_id.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/internal.h"
 #include "storage/segment/changes/recording.h"
@@ -38,7 +39,7 @@ struct record_builder {
 static struct segment *open_segment(bool follows)
 {
     static char grid[32];
-    snprintf(grid, sizeof grid, "fuzz-%d", (int)getpid());
+    snprintf(grid, sizeof grid, "fuzz-%u", test_run_id());
     const struct segment_options options = {.grid = grid, .second = true, .copies = true, .nodes = 2, .size = 65536 + PAGE_BYTES, .writers = 1,
                                             .redo_bytes = follows ? changes_record_max(WRITE_BYTES) : WRITE_BYTES,
                                             .record_bytes = changes_record_max(WRITE_BYTES), .follow = follows, .opens_again = true};
@@ -142,7 +143,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     if (segment)
         decide_all(segment);
     segment_close(segment);
-    snprintf(grid, sizeof grid, "fuzz-%d", (int)getpid());
+    snprintf(grid, sizeof grid, "fuzz-%u", test_run_id());
     MC_ASSERT(segment_remove(grid, SEGMENT_SECOND, &err) == MCOMP_OK);
     return 0;
 }

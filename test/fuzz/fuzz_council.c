@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "server/council/raft/engine.h"
 #include "core/council/table.h"
+#include "lib/run_id.h"
 
 #define NODES 3u
 #define PREFIX_BYTES 3u
@@ -103,8 +104,7 @@ static void fuzz_messages(const uint8_t *bytes, size_t count)
     static struct config config = {.grid = "fuzz", .nodes = NODES};
     char folder[64], file[96];
     struct err err;
-    snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%d", (int)getpid());
-    snprintf(file, sizeof file, "%s/log", folder);
+    snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%u", test_run_id());
     const struct consensus_options options = {.config = &config, .self = 0, .directory = folder, .entry = entry_cb, .save = save_cb, .load = load_cb,
                                               .leader = leader_cb};
     struct engine engine = {.options = &options, .send = send_cb, .store = {.directory_fd = -1, .fd = -1}};
@@ -128,6 +128,9 @@ static void fuzz_messages(const uint8_t *bytes, size_t count)
         count -= length;
     }
     engine_stop(&engine);
+    snprintf(file, sizeof file, "%s/log", folder);
+    (void)unlink(file);
+    snprintf(file, sizeof file, "%s/watermark", folder);
     (void)unlink(file);
     (void)rmdir(folder);
 }

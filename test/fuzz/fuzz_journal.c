@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "lib/run_id.h"
 #include "storage/journal/format.h"
 #include "storage/journal/journal.h"
 
@@ -93,7 +94,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     char folder[64];
     struct journal *journal;
     struct err err;
-    snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%d", (int)getpid());
+    snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%u", test_run_id());
     MC_ASSERT(access(folder, F_OK) == 0 || mkdir(folder, 0700) == 0);
     make_file(folder, bytes, count);
     if (journal_open(&journal, folder, NAME, &err) == MCOMP_OK)

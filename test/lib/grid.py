@@ -9,6 +9,7 @@ With snapd=True each node has a snapshot process too. Ports are chosen by the ke
 leaving the block checks that every daemon ended in order, that no sanitizer found anything, and that nothing is left in /dev/shm.
 """
 import os
+import secrets
 import select
 import shutil
 import signal
@@ -56,6 +57,11 @@ def program(name):
 def sanitized():
     """Is the build under test an instrumented one? Its memory and speed say nothing then."""
     return bool(os.environ.get("MCOMP_SANITIZE"))
+
+
+def random_digits(count=9):
+    """Returns digits that make a grid's name unique. A process id would not do: a killed test leaves its segments behind, and a later one can get the same id."""
+    return f"{secrets.randbelow(10**count):0{count}}"
 
 
 class Port:
@@ -179,16 +185,14 @@ class Grid:
     command line) go to every mcompd; snapd=True: snapshot processes too, which take snapshots on request unless `snapshot` says otherwise, and of which
     the first leads, however late its answers are, unless `snapshot` has a takeover; start=False leaves starting to the test; migration is that setting."""
 
-    count = 0
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
                  snapd=False, snapshot="interval = 0", tls=None, migration=None):
-        Grid.count += 1
         self.migration = migration
         self.nodes = nodes  # including added ones
         self.added = 0
-        self.name = name or f"test-{os.getpid()}-{Grid.count}"
+        self.name = name or f"test-{random_digits()}"
         self.segment_size = segment_size
         self.snapd = snapd
         self.options = {"server": server, "oplog": oplog, "snapshot": snapshot + ("" if "takeover" in snapshot else NO_TAKEOVER) if snapd else ""}

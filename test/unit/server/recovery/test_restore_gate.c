@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/limits.h"
+#include "lib/run_id.h"
 #include "server/recovery/restore_gate.h"
 
 #define PAGES 70u
@@ -47,7 +48,7 @@ static int setup(void **state)
 {
     static struct fixture fixture;
     fixture = (struct fixture){0};
-    snprintf(fixture.grid, sizeof fixture.grid, "restoring-%d", (int)getpid());
+    snprintf(fixture.grid, sizeof fixture.grid, "restoring-%u", test_run_id());
     open_all(&fixture);
     *state = &fixture;
     return 0;

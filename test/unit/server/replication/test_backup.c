@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "copies.pb-c.h"
+#include "lib/run_id.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 #include "server/replication/backup.h"
@@ -35,7 +36,7 @@ static void set_up(struct env *env)
     char text[512];
     struct err err;
     const struct council_row row = {.entry = 5, .primary_epoch = EPOCH, .side = COUNCIL_HOME};
-    snprintf(env->grid, sizeof env->grid, "follower-%d", getpid());
+    snprintf(env->grid, sizeof env->grid, "follower-%u", test_run_id());
     int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"/nonexistent\"\n"
                      "node 0 { address = \"127.0.0.1:1\" second_address = \"127.0.0.1:2\" }\n", env->grid);
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);

@@ -21,6 +21,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "lib/run_id.h"
 #include "mcomp.pb-c.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
@@ -256,7 +257,7 @@ static void repeated_role_changes_leak_nothing(void **state)
     assert_int_equal(bind(held, (struct sockaddr *)&at, sizeof at), 0);
     assert_int_equal(getsockname(held, (struct sockaddr *)&at, &bytes), 0);
     port = ntohs(at.sin_port);
-    snprintf(grid, sizeof grid, "role-%d", getpid());
+    snprintf(grid, sizeof grid, "role-%u", test_run_id());
     int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"%s\"\n"
                      "node 0 { address = \"127.0.0.1:%d\" second_address = \"127.0.0.1:1\" }\n", grid, directory, port);
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);

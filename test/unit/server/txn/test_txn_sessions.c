@@ -14,6 +14,7 @@
 #include "base/limits.h"
 #include "server/txn/txn_sessions.h"
 #include "core/txn/collector.h"
+#include "lib/run_id.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define CONN 7u
@@ -35,7 +36,7 @@ static int setup(void **state)
 {
     static struct fixture fixture;
     fixture = (struct fixture){0};
-    snprintf(fixture.grid, sizeof fixture.grid, "txns-%d", (int)getpid());
+    snprintf(fixture.grid, sizeof fixture.grid, "txns-%u", test_run_id());
     struct segment_options options = {.grid = fixture.grid, .nodes = 1, .size = PAGE_BYTES, .writers = 1, .redo_bytes = PAGE_BYTES};
     struct err err;
     if (segment_open(&fixture.segment, &options, &err) != MCOMP_OK)

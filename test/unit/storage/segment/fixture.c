@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "lib/run_id.h"
 #include "storage/segment/object.h"
 
 uint32_t fixture_rounds(uint32_t full)
@@ -28,7 +29,7 @@ int fixture_setup(void **state)
     struct fixture *fixture = calloc(1, sizeof *fixture);
     if (!fixture)
         return -1;
-    snprintf(fixture->grid, sizeof fixture->grid, "unit-%ld-%u", (long)getpid(), number++);
+    snprintf(fixture->grid, sizeof fixture->grid, "unit-%u-%u", test_run_id(), number++);
     snprintf(fixture->other_grid, sizeof fixture->other_grid, "%s-b", fixture->grid);
     fixture->options = (struct segment_options){.grid = fixture->grid,
                                                 .node = 1,

@@ -55,7 +55,7 @@
 uint32_t fixture_rounds(uint32_t full);
 
 struct fixture {
-    char grid[48];                  /* unique to the process and the test */
+    char grid[48];                  /* unique to the run and the test */
     char other_grid[56];            /* another name; its node 1 is removed at teardown as well */
     struct segment_options options; /* for node 1 of 3 */
     struct segment *segment;        /* NULL while closed */
