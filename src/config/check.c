@@ -471,40 +471,43 @@ static void check_unknown_section(struct check *check, const struct section *sec
 static bool set_of_user(struct check *check, const struct setting *setting, struct config_user *user)
 {
     struct config_user nobody;
+    uint64_t count = 0;
     user = user ? user : &nobody;
     switch (setting->key->kind) {
+    case KIND_COUNT:
+        if (!parse_number(check, setting, &count))
+            return false;
+        user->max_names = (uint32_t)count;
+        return true;
     case KIND_FLAG:
         return set_flag(check, setting, (bool *)((char *)user + setting->key->offset));
     case KIND_SERIAL:
         return users_parse_serial(setting->value, user->serial) ||
                wrong_value(check, setting, "is no serial number: write the hexadecimal digits that mcomp cert list shows");
     default:
-        return true; /* ranges: once the size of the grid is known */
+        return true; /* check_rights() parses the rest, once the size of the grid is known */
     }
 }
 
-static void check_ranges(struct check *check)
+static void check_rights(struct check *check)
 {
     bool known = given_root(check, "segment_size")->valid && given_root(check, "nodes")->valid;
-    char what[ERR_TEXT_BYTES];
+    uint64_t grid_bytes = known ? check->config->segment_size * count_listed_nodes(check) : 0;
+    char what[ERR_TEXT_BYTES], label[LABEL_BYTES];
     for (size_t i = 0; i < check->reading->setting_count; i++) {
         const struct setting *setting = &check->reading->settings[i];
-        struct config_user *user = setting->key && setting->key->kind == KIND_RANGES ? users_find(&check->users, setting->section) : NULL;
-        if (!user || setting->refused)
-            continue;
-        struct config_ranges *ranges = (void *)((char *)user + setting->key->offset);
-        free(ranges->item); /* of a key that is there twice */
-        if (!users_parse_ranges(setting->value, known ? check->config->segment_size * count_listed_nodes(check) : 0, ranges, what, sizeof what)) {
-            char label[LABEL_BYTES];
+        struct config_user *user = setting->key && !setting->refused ? users_find(&check->users, setting->section) : NULL;
+        if (user && !users_parse_right(user, setting, grid_bytes, what, sizeof what))
             problems_add(check->problems, setting->line, "%s: %s", label_of(check, setting, label), what);
-        }
     }
+    if (check->reading->complete)
+        users_check_limits(&check->users, check->reading, check->problems);
 }
 
 /** Rights that nobody checks would be worse than none. */
 static void check_users(struct check *check)
 {
-    check_ranges(check);
+    check_rights(check);
     if (check->users.count > 0 && !check->config->security.on)
         problems_add(check->problems, check->users.item[0].line,
                      "user \"%s\" has no effect without a section security, and everybody may do everything: add security { }, or remove the users",
@@ -540,6 +543,8 @@ static bool set_value(struct check *check, const struct setting *setting)
                            "for more than 64, make a new authority");
     case KIND_RANGES:
     case KIND_SERIAL:
+    case KIND_PATTERNS:
+    case KIND_QUOTA:
         break; /* of users */
     }
     return false;
@@ -627,6 +632,8 @@ static void set_initial(struct check *check)
         case KIND_RANGES:
         case KIND_SERIAL:
         case KIND_SERIALS:
+        case KIND_PATTERNS:
+        case KIND_QUOTA:
             break;
         }
     }

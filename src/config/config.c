@@ -17,10 +17,8 @@
 
 void config_free(struct config *config)
 {
-    for (size_t i = 0; i < config->users; i++) {
-        free(config->user[i].read.item);
-        free(config->user[i].write.item);
-    }
+    for (size_t i = 0; i < config->users; i++)
+        users_free_one(&config->user[i]);
     free(config->user);
     free(config->node);
     free(config->growth);

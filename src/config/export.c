@@ -75,6 +75,8 @@ static void write_value(FILE *out, const struct config *config, const struct set
     case KIND_RANGES:
     case KIND_SERIAL:
     case KIND_SERIALS:
+    case KIND_PATTERNS:
+    case KIND_QUOTA:
         write_quoted(out, setting->value);
         return;
     }

@@ -56,7 +56,8 @@ enum schema_section {
 
 #define ADDED_NODE "added_node" /* alternative name of SECTION_NODE, for nodes that join a running grid */
 
-enum schema_kind { KIND_GRID, KIND_COUNT, KIND_BYTES, KIND_TIME, KIND_FLAG, KIND_CHOICE, KIND_PATH, KIND_ENDPOINT, KIND_RANGES, KIND_SERIAL, KIND_SERIALS };
+enum schema_kind { KIND_GRID, KIND_COUNT, KIND_BYTES, KIND_TIME, KIND_FLAG, KIND_CHOICE, KIND_PATH, KIND_ENDPOINT, KIND_RANGES, KIND_SERIAL, KIND_SERIALS,
+                   KIND_PATTERNS, KIND_QUOTA };
 
 struct schema_key {
     enum schema_section section;
@@ -77,7 +78,7 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 47u
+#define SCHEMA_KEYS 51u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 64, "config->literal_paths has a bit for each key");
 
@@ -195,6 +196,20 @@ struct config_user *users_find(const struct users *users, uint32_t section);
 /** Sort by name and move into *config. Names that are there twice are a problem. */
 void users_move(struct users *users, struct config *config, struct problems *problems);
 void users_free(struct users *users);
+void users_free_one(struct config_user *user); /* frees what the user owns, but not the struct */
+
+/** Parses a list such as "shop:*, cart". Owns: the caller frees patterns->item. On failure returns false, and writes cause and remedy to `message`. */
+MUST_CHECK bool patterns_parse(const char *text, struct config_patterns *patterns, char *message, size_t message_bytes);
+
+/** Stores a setting in `user` if it holds ranges, patterns or a quota, and ignores other settings. `grid_bytes` is 0 if unknown. On failure returns false, and
+ *  writes cause and remedy to `message`. */
+MUST_CHECK bool users_parse_right(struct config_user *user, const struct setting *setting, uint64_t grid_bytes, char *message, size_t message_bytes);
+
+/** Reports users who have `names` without `quota`, or limits without `names`. Call before users_move(). */
+void users_check_limits(const struct users *users, const struct reading *reading, struct problems *problems);
+
+/** Prints a quota as it is written in the file, without the quotes. */
+void users_print_quota(uint64_t quota, FILE *out);
 
 /** "0..64MiB, 128MiB..1GiB", "all" or "none", of a grid of that size (0: not known). On failure returns false, and what holds what is wrong and what would be
  *  right. */

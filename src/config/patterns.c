@@ -1,9 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/patterns.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/text.h"
+#include "config/internal.h"
+
 #define DIGITS "0123456789"
+#define NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS "._-/:"
+#define BLANKS " \t"
+#define STORED_BYTES_MAX (sizeof((struct config_pattern *)0)->text - 1)
 
 /** Returns the text after `prefix`, or NULL if it does not start with that. */
 static const char *skip_prefix(const char *text, const char *prefix)
@@ -55,6 +62,24 @@ bool patterns_match(const struct config_patterns *patterns, const char *region_n
     return false;
 }
 
+bool patterns_overlap(const struct config_pattern *a, const struct config_pattern *b)
+{
+    return (a->is_prefix && skip_prefix(b->text, a->text)) || (b->is_prefix && skip_prefix(a->text, b->text)) || strcmp(a->text, b->text) == 0;
+}
+
+const char *patterns_format(const struct config_pattern *pattern, char text[PATTERN_TEXT_BYTES])
+{
+    snprintf(text, PATTERN_TEXT_BYTES, "%s%s", pattern->text, pattern->is_prefix ? "*" : "");
+    return text;
+}
+
+void patterns_print(const struct config_patterns *patterns, FILE *out)
+{
+    char text[PATTERN_TEXT_BYTES];
+    for (size_t i = 0; i < patterns->count; i++)
+        fprintf(out, "%s%s", i ? ", " : "", patterns_format(&patterns->item[i], text));
+}
+
 bool config_has_patterns(const struct config *config)
 {
     for (size_t i = 0; i < config->users; i++) {
@@ -62,4 +87,88 @@ bool config_has_patterns(const struct config *config)
             return true;
     }
     return false;
+}
+
+/* ---- parsing ---- */
+
+/** Explains why the character at `at` cannot be in a pattern. */
+static void describe_bad_character(const char *item, const char *at, char *message, size_t message_bytes)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    uint32_t code = 0;
+    text_quote(item, quoted);
+    if (*at == '*')
+        snprintf(message, message_bytes, "%s has a * before its end: write a name, or the start of names and then *, as in \"shop:*\"", quoted);
+    else if (strchr(BLANKS, *at))
+        snprintf(message, message_bytes, "%s contains a space: separate patterns with commas, as in \"shop:*, cart\"", quoted);
+    else if (text_decode(at, strlen(at), &code) && text_is_invisible(code))
+        snprintf(message, message_bytes, "%s contains the invisible character U+%04X: remove it", quoted, code);
+    else
+        snprintf(message, message_bytes, "%s is not a valid pattern: use letters, digits and . _ - / : only, and perhaps a * at the end", quoted);
+}
+
+/** Parses one item of the list, which has no blanks at its ends. */
+static bool parse_pattern(const char *item, struct config_pattern *pattern, char *message, size_t message_bytes)
+{
+    char quoted[TEXT_QUOTE_BYTES], suggestion[TEXT_QUOTE_BYTES];
+    size_t bytes = strspn(item, NAME_CHARS), stored_bytes = bytes, length = 0;
+    const char *stripped = patterns_strip_prefix(item);
+    pattern->is_prefix = strcmp(item + bytes, "*") == 0;
+    for (size_t i = 0; i < bytes; i++)
+        stored_bytes += item[i] == ':';
+    text_quote(item, quoted);
+    if (!*item) {
+        snprintf(message, message_bytes, "a pattern is empty: remove the extra comma or the setting, or write patterns such as \"shop:*, cart\"");
+    } else if (item[bytes] && !pattern->is_prefix) {
+        describe_bad_character(item, item + bytes + (item[bytes] == '*' && strchr(BLANKS, item[bytes + 1])), message, message_bytes);
+    } else if (stored_bytes > STORED_BYTES_MAX) {
+        snprintf(message, message_bytes, "%s is longer than any name: use up to %zu characters, where a colon counts as two", quoted, STORED_BYTES_MAX);
+    } else if (!stripped) {
+        snprintf(message, message_bytes, "%s is a region of the servers, which no user can have: remove it", quoted);
+    } else if (stripped != item) {
+        snprintf(message, message_bytes, "%s starts with the prefix of a structure, but a pattern applies to dictionaries, queues and logs alike: write %s",
+                 quoted, text_quote(*stripped && *stripped != '*' ? stripped : "shop:*", suggestion));
+    } else {
+        for (size_t i = 0; i < bytes; i++) {
+            bool is_escape = item[i] == '.' && item[i + 1] == '-';
+            pattern->text[length++] = is_escape ? ':' : item[i];
+            i += is_escape;
+        }
+        pattern->text[length] = 0;
+        return true;
+    }
+    return false;
+}
+
+/** Like patterns_parse(), but modifies `text`, and needs enough room in `patterns`. */
+static bool parse_pattern_list(char *text, struct config_patterns *patterns, char *message, size_t message_bytes)
+{
+    for (char *next = text; next; patterns->count++) {
+        char *item = next + strspn(next, BLANKS), *end = item + strcspn(item, ",");
+        next = *end ? end + 1 : NULL;
+        while (end > item && strchr(BLANKS, end[-1]))
+            end--;
+        *end = 0;
+        if (!parse_pattern(item, &patterns->item[patterns->count], message, message_bytes))
+            return false;
+    }
+    return true;
+}
+
+bool patterns_parse(const char *text, struct config_patterns *patterns, char *message, size_t message_bytes)
+{
+    size_t items = 1;
+    for (const char *c = text; *c; c++)
+        items += *c == ',';
+    char *copy = strdup(text);
+    *patterns = (struct config_patterns){.item = calloc(items, sizeof *patterns->item)};
+    if (!copy || !patterns->item)
+        snprintf(message, message_bytes, "does not fit into memory");
+    bool valid = copy && patterns->item && parse_pattern_list(copy, patterns, message, message_bytes);
+    free(copy);
+    if (!valid) {
+        free(patterns->item);
+        *patterns = (struct config_patterns){0};
+    }
+    return valid;
 }

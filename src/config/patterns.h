@@ -3,6 +3,8 @@
 #ifndef CONFIG_PATTERNS_H
 #define CONFIG_PATTERNS_H
 
+#include <stdio.h>
+
 #include "config/config.h"
 
 /** Returns the part of a region's name that patterns are matched against: the name after one `dict/`, `dict-K/`, `jobs/` or `log/`. Returns NULL for the
@@ -11,6 +13,17 @@ const char *patterns_strip_prefix(const char *region_name);
 
 /** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */
 bool patterns_match(const struct config_patterns *patterns, const char *region_name);
+
+#define PATTERN_TEXT_BYTES (sizeof((struct config_pattern *)0)->text + 1)
+
+/** Formats a pattern as it is written in mcomp.cfg. Returns `text`. */
+const char *patterns_format(const struct config_pattern *pattern, char text[PATTERN_TEXT_BYTES]);
+
+/** Prints the patterns, separated by commas. */
+void patterns_print(const struct config_patterns *patterns, FILE *out);
+
+/** Returns true if some name matches both patterns. */
+bool patterns_overlap(const struct config_pattern *a, const struct config_pattern *b);
 
 /** Returns true if any user has `names` or `read_names`. */
 bool config_has_patterns(const struct config *config);

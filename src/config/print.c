@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/units.h"
 #include "config/internal.h"
+#include "config/patterns.h"
 
 /** "60 s", "1500 ms": exact, unlike units_format_duration(). */
 static void print_time(FILE *out, uint64_t nanoseconds)
@@ -69,6 +70,8 @@ static void print_value(const struct config *config, const struct schema_key *ke
     case KIND_ENDPOINT:
     case KIND_RANGES:
     case KIND_SERIAL:
+    case KIND_PATTERNS:
+    case KIND_QUOTA:
         break; /* in the tables of nodes and users */
     }
 }
@@ -139,6 +142,23 @@ static void print_nodes(const struct config *config, FILE *out)
     }
 }
 
+/** Prints nothing for a user without patterns, so that the hashes of such files stay as earlier releases computed them. */
+static void print_name_rights(const struct config_user *user, FILE *out)
+{
+    if (user->names.count) {
+        fputs("names ", out);
+        patterns_print(&user->names, out);
+        fputs("; quota ", out);
+        users_print_quota(user->quota, out);
+        fprintf(out, "; max_names %u; ", user->max_names);
+    }
+    if (user->read_names.count) {
+        fputs("read_names ", out);
+        patterns_print(&user->read_names, out);
+        fputs("; ", out);
+    }
+}
+
 static void print_users(const struct config *config, FILE *out)
 {
     int name_bytes = (int)strlen("user");
@@ -150,7 +170,9 @@ static void print_users(const struct config *config, FILE *out)
         const struct config_user *user = &config->user[i];
         if (i == 0)
             fprintf(out, "\n%-*s  %s\n", name_bytes, "user", "rights");
-        fprintf(out, "%-*s  read ", name_bytes, user->name);
+        fprintf(out, "%-*s  ", name_bytes, user->name);
+        print_name_rights(user, out);
+        fputs("read ", out);
         config_ranges_print(&user->read, config->segment_size * config_listed_nodes(config), out);
         fputs("; write ", out);
         config_ranges_print(&user->write, config->segment_size * config_listed_nodes(config), out);

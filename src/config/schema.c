@@ -116,6 +116,11 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
     {.section = SECTION_SECURITY, .name = "records", .kind = KIND_CHOICE, .since = 3, .client = true, .offset = FIELD(security.records),
      .choices = records, .initial = CONFIG_RECORDS_MCOMP, .example = "\"openssl\""},
 
+    {.section = SECTION_USER, .name = "names", .kind = KIND_PATTERNS, .since = 4, .offset = USER_FIELD(names), .example = "\"shop:*\""},
+    {.section = SECTION_USER, .name = "read_names", .kind = KIND_PATTERNS, .since = 4, .offset = USER_FIELD(read_names), .example = "\"prices\""},
+    {.section = SECTION_USER, .name = "quota", .kind = KIND_QUOTA, .since = 4, .offset = USER_FIELD(quota), .example = "\"2GiB\""},
+    {.section = SECTION_USER, .name = "max_names", .kind = KIND_COUNT, .since = 4, .offset = USER_FIELD(max_names), .least = 1, .most = 1000000,
+     .initial = 100, .example = "100"},
     {.section = SECTION_USER, .name = "read", .kind = KIND_RANGES, .since = 2, .offset = USER_FIELD(read), .example = "\"all\""},
     {.section = SECTION_USER, .name = "write", .kind = KIND_RANGES, .since = 2, .offset = USER_FIELD(write), .example = "\"0..64MiB\""},
     {.section = SECTION_USER, .name = "snapshots", .kind = KIND_FLAG, .since = 2, .offset = USER_FIELD(snapshots), .initial = false,

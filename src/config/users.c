@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the `user` sections: names, address ranges and certificate serial numbers. */
+/* Parses the `user` sections: names, address ranges, quotas and certificate serial numbers. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,6 +34,7 @@ static void add_user(struct users *users, const struct reading *reading, uint32_
         users->section[users->count++] = index;
         memcpy(user->name, section->title, strlen(section->title) + 1);
         user->line = section->line;
+        user->max_names = (uint32_t)schema_find_key(SECTION_USER, "max_names")->initial;
     }
 }
 
@@ -90,12 +91,18 @@ void users_move(struct users *users, struct config *config, struct problems *pro
     users->count = 0;
 }
 
+void users_free_one(struct config_user *user)
+{
+    free(user->read.item);
+    free(user->write.item);
+    free(user->names.item);
+    free(user->read_names.item);
+}
+
 void users_free(struct users *users)
 {
-    for (size_t i = 0; i < users->count; i++) {
-        free(users->item[i].read.item);
-        free(users->item[i].write.item);
-    }
+    for (size_t i = 0; i < users->count; i++)
+        users_free_one(&users->item[i]);
     free(users->item);
     free(users->section);
     *users = (struct users){0};
@@ -229,6 +236,74 @@ void config_ranges_print(const struct config_ranges *ranges, uint64_t grid_bytes
             fputs("..", out);
             print_size(ranges->item[i].to, out);
         }
+}
+
+/* ---- quotas ---- */
+
+/** Parses a size or "all", and rounds it down to whole pages. */
+static bool parse_quota(const char *text, uint64_t *quota, char *message, size_t message_bytes)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    struct err err;
+    if (strcmp(text, "all") == 0) {
+        *quota = CONFIG_QUOTA_ALL;
+        return true;
+    }
+    if (units_parse_bytes(text, quota, &err) != MCOMP_OK) {
+        snprintf(message, message_bytes, "%.400s; for no limit, write all", err.text);
+        return false;
+    }
+    *quota -= *quota % PAGE_BYTES;
+    if (*quota == 0)
+        snprintf(message, message_bytes, "%s is less than one page of %u bytes: write a size such as \"2GiB\", or all for no limit", text_quote(text, quoted),
+                 PAGE_BYTES);
+    return *quota > 0;
+}
+
+bool users_parse_right(struct config_user *user, const struct setting *setting, uint64_t grid_bytes, char *message, size_t message_bytes)
+{
+    void *field = (char *)user + setting->key->offset;
+    if (setting->key->kind == KIND_RANGES) {
+        free(((struct config_ranges *)field)->item); /* if the key is given twice */
+        return users_parse_ranges(setting->value, grid_bytes, field, message, message_bytes);
+    }
+    if (setting->key->kind == KIND_PATTERNS) {
+        free(((struct config_patterns *)field)->item);
+        return patterns_parse(setting->value, field, message, message_bytes);
+    }
+    return setting->key->kind != KIND_QUOTA || parse_quota(setting->value, field, message, message_bytes);
+}
+
+void users_print_quota(uint64_t quota, FILE *out)
+{
+    if (quota == CONFIG_QUOTA_ALL)
+        fputs("all", out);
+    else
+        print_size(quota, out);
+}
+
+void users_check_limits(const struct users *users, const struct reading *reading, struct problems *problems)
+{
+    const struct schema_key *names_key = schema_find_key(SECTION_USER, "names"), *quota_key = schema_find_key(SECTION_USER, "quota");
+    const struct schema_key *max_names_key = schema_find_key(SECTION_USER, "max_names");
+    for (size_t i = 0; i < reading->setting_count;) {
+        uint32_t section = reading->settings[i].section;
+        const struct setting *names = NULL, *quota = NULL, *max_names = NULL;
+        for (; i < reading->setting_count && reading->settings[i].section == section; i++) { /* the settings of a section are adjacent */
+            const struct setting *setting = &reading->settings[i];
+            names = setting->key == names_key ? setting : names;
+            quota = setting->key == quota_key ? setting : quota;
+            max_names = setting->key == max_names_key ? setting : max_names;
+        }
+        const struct config_user *user = users_find(users, section);
+        const struct setting *limit = quota ? quota : max_names;
+        if (user && names && !quota)
+            problems_add(problems, names->line, "user \"%s\" has names, but no quota: add a size such as quota = \"2GiB\", or quota = \"all\" for no limit",
+                         user->name);
+        else if (user && limit && !names)
+            problems_add(problems, limit->line, "user \"%s\" has %s, which only limits the regions that match its names: add names = \"%s:*\", or remove %s",
+                         user->name, limit->name, user->name, limit->name);
+    }
 }
 
 /* ---- serial numbers ---- */
