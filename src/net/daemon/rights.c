@@ -9,19 +9,28 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/lock_guard.h"
 #include "base/log.h"
 #include "config/file_status.h"
+#include "config/patterns.h"
+#include "mcomp_region.h"
 #include "net/tls/tag.h"
 
 #define RANGES_BYTES 200u /* maximum length of a range list in an error message; longer lists are elided */
 
 _Atomic uint32_t rights_version = 1;
+_Atomic bool rights_patterns_exist;
+
+/** Settings that a reload has read. They are freed with their last reference. */
+struct reloaded_config {
+    struct config config;
+    _Atomic uint32_t references;
+};
 
 static struct {
     pthread_mutex_t lock;        /* guards the fields below */
-    const struct config *config; /* most recent valid configuration */
+    const struct config *config; /* most recent valid configuration: `started`, or a reference to a struct reloaded_config */
     const struct config *started; /* borrowed; the configuration at startup */
-    struct config read;          /* owned; all zero until the first reload */
     uint32_t hash;               /* config.hash of the last file read that differs from `started` only in reloadable settings */
     struct stat file;            /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
@@ -31,6 +40,29 @@ void rights_init(const struct config *config)
     rules.config = rules.started = config;
     rules.hash = config->hash;
     (void)config_stat(config->path, &rules.file);
+    atomic_store(&rights_patterns_exist, config->security.on && config_has_patterns(config));
+}
+
+static const struct config *acquire_config_locked(void)
+{
+    if (rules.config != rules.started)
+        atomic_fetch_add(&((struct reloaded_config *)rules.config)->references, 1);
+    return rules.config;
+}
+
+const struct config *rights_acquire_config(void)
+{
+    LOCK_GUARD(&rules.lock);
+    return acquire_config_locked();
+}
+
+void rights_release_config(const struct config *config)
+{
+    struct reloaded_config *reloaded = (struct reloaded_config *)config;
+    if (!config || config == rules.started || atomic_fetch_sub(&reloaded->references, 1) > 1)
+        return;
+    config_free(&reloaded->config);
+    free(reloaded);
 }
 
 /* ---- computing rights ---- */
@@ -81,6 +113,9 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
 {
     uint64_t grid_bytes = config_total_bytes(rules.started);
     bool reads_all = covers_grid(&user->read, grid_bytes), writes_all = covers_grid(&user->write, grid_bytes);
+    rights->user = user;
+    rights->reads_all = reads_all;
+    rights->writes_all = writes_all;
     rights->privileges = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
                   (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
     return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
@@ -91,6 +126,7 @@ static bool grant_role_rights(struct rights *rights)
 {
     struct config_range all = {0, rules.config->segment_size * config_listed_nodes(rules.config)};
     const struct config_ranges whole = {&all, 1};
+    rights->reads_all = rights->writes_all = true;
     rights->privileges = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
     if (rights->identity.role == IDENTITY_NODE)
         rights->privileges |= MAY_BE_NODE;
@@ -103,8 +139,11 @@ static enum mcomp_status compute_rights(struct rights **out, const struct identi
     struct rights *rights = calloc(1, sizeof *rights);
     enum mcomp_status code = rights ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     pthread_mutex_lock(&rules.lock);
-    if (rights)
+    if (rights) {
+        rights->references = 1;
+        rights->config = acquire_config_locked();
         code = identity_check_revoked(identity, rules.config->security.revoked, err);
+    }
     if (code == MCOMP_OK && via->role != IDENTITY_NONE)
         code = identity_check_revoked(via, rules.config->security.revoked, err);
     if (code == MCOMP_OK && identity->role == IDENTITY_USER && !(user = find_user(identity, err)))
@@ -169,10 +208,18 @@ enum mcomp_status rights_impersonate(struct rights **out, const struct rights *s
     return compute_rights(out, &user, &sender->identity, err);
 }
 
+struct rights *rights_hold(struct rights *rights)
+{
+    if (rights)
+        atomic_fetch_add_explicit(&rights->references, 1, memory_order_relaxed);
+    return rights;
+}
+
 void rights_free(struct rights *rights)
 {
-    if (!rights)
+    if (!rights || atomic_fetch_sub(&rights->references, 1) > 1)
         return;
+    rights_release_config(rights->config);
     free(rights->read.item);
     free(rights->write.item);
     free(rights);
@@ -249,30 +296,35 @@ void rights_reload_if_changed(void)
 
 bool rights_reload(void)
 {
-    struct config config;
     struct err err;
     if (!rules.started || !rules.started->security.on) {
         reload_without_security();
         return false;
     }
     (void)update_file_status();
-    enum mcomp_status code = config_load(&config, rules.started->path, NULL, &err);
+    struct reloaded_config *reloaded = calloc(1, sizeof *reloaded);
+    const struct config *unused = reloaded ? &reloaded->config : NULL;
+    enum mcomp_status code = reloaded ? config_load(&reloaded->config, rules.started->path, NULL, &err)
+                                      : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reading %s", rules.started->path);
+    size_t users = code == MCOMP_OK ? reloaded->config.users : 0;
+    if (reloaded)
+        reloaded->references = 1;
     pthread_mutex_lock(&rules.lock);
     if (code == MCOMP_OK)
-        code = check_fixed_settings(&config, &err);
+        code = check_fixed_settings(&reloaded->config, &err);
     if (code == MCOMP_OK) {
-        config_free(&rules.read);
-        rules.read = config;
-        rules.config = &rules.read;
-        rules.hash = config.hash;
+        unused = rules.config;
+        rules.config = &reloaded->config;
+        rules.hash = rules.config->hash;
+        atomic_store(&rights_patterns_exist, config_has_patterns(rules.config));
         atomic_fetch_add(&rights_version, 1);
     }
     pthread_mutex_unlock(&rules.lock);
+    rights_release_config(unused);
     if (code == MCOMP_OK) {
-        log_line(LOG_INFO, "rights", "reload", "", "%zu users have rights", config.users);
+        log_line(LOG_INFO, "rights", "reload", "", "%zu users have rights", users);
         return true;
     }
-    config_free(&config);
     err_append(&err, ". All rights stay as they were");
     log_err(LOG_ERROR, "rights", "reload", "", &err);
     return false;
@@ -397,7 +449,7 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
     err_append(err, text);
 }
 
-enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
+enum mcomp_status rights_check_range(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
 {
     const struct config_ranges *ranges = write ? &rights->write : &rights->read;
     char identity[IDENTITY_TEXT_BYTES], required[RANGES_BYTES];
@@ -413,6 +465,36 @@ enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t
     } else {
         err_append(err, ": use the certificate of a user or administrator");
     }
+    return MCOMP_PERMISSION_DENIED;
+}
+
+enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
+{
+    return rights_check_range(rights, write, from, to, err);
+}
+
+bool rights_match_name(const struct rights *rights, bool write, const char *region_name)
+{
+    const struct config_user *user = rights->user;
+    return user && (patterns_match(&user->names, region_name) || (!write && patterns_match(&user->read_names, region_name)));
+}
+
+enum mcomp_status rights_deny_name(const struct rights *rights, bool write, const char *action, const char *region_name, struct err *err)
+{
+    char identity[IDENTITY_TEXT_BYTES], name[MCOMP_REGION_NAME_BYTES];
+    size_t length = 0;
+    for (const char *at = region_name; *at && length + 1 < sizeof name; at++) {
+        bool is_colon = at[0] == '.' && at[1] == '-';
+        name[length++] = is_colon ? ':' : *at;
+        at += is_colon;
+    }
+    name[length] = 0;
+    const char *pattern = patterns_strip_prefix(name);
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s %s", identity_text(&rights->identity, identity), action, name);
+    if (pattern)
+        add_remedy(rights, err, write ? "\"%s\" in names" : "\"%s\" in names or read_names", pattern);
+    else
+        err_append(err, ": it belongs to the servers");
     return MCOMP_PERMISSION_DENIED;
 }
 

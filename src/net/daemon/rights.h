@@ -23,12 +23,16 @@ enum privilege {
     MAY_BE_NODE = 1 << 4    /* send node-to-node requests */
 };
 
-/** The rights of one connection. */
+/** The rights of one connection. Immutable, and reference-counted. */
 struct rights {
     struct identity identity;
     struct identity via;              /* the node that impersonates `identity`; its role is IDENTITY_NONE if the peer acts for itself */
     unsigned privileges;              /* enum privilege */
-    struct config_ranges read, write; /* owned */
+    struct config_ranges read, write; /* owned; the rights by range */
+    bool reads_all, writes_all;       /* the rights by range cover the whole grid */
+    const struct config *config;      /* the settings from which these rights were computed; holds a reference, see rights_acquire_config() */
+    const struct config_user *user;   /* the user's section in `config`; NULL for an administrator or a node */
+    _Atomic uint32_t references;
     uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
     uint32_t version;                 /* value of rights_version when these rights were computed */
 };
@@ -43,10 +47,27 @@ bool rights_reload(void);
  *  notice revoked rights even if only the servers were sent SIGHUP. Thread-safe. */
 void rights_reload_if_changed(void);
 
+/** Returns the settings in effect. They stay valid and unchanged until rights_release_config(), even across a reload. Use them only for what a reload changes,
+ *  such as the users. Returns NULL before rights_init(). Thread-safe. */
+const struct config *rights_acquire_config(void);
+void rights_release_config(const struct config *config); /* NULL is allowed */
+
+extern _Atomic bool rights_patterns_exist;
+
+/** Returns true if any user in the settings in effect has `names` or `read_names`. */
+static inline bool rights_use_patterns(void)
+{
+    return atomic_load_explicit(&rights_patterns_exist, memory_order_acquire);
+}
+
 /** Computes the rights of an authenticated peer. Owns: on OK the caller calls rights_free(). Thread-safe.
  *  Errors: UNAUTHENTICATED if the peer has no rights at all (the message names what mcomp.cfg lacks); RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status rights_create(struct rights **rights, const struct identity *identity, struct err *err);
-void rights_free(struct rights *rights); /* NULL is allowed */
+
+/** Adds a reference, and returns its argument. Accepts NULL. Thread-safe. */
+struct rights *rights_hold(struct rights *rights);
+/** Releases a reference. Accepts NULL. Thread-safe. */
+void rights_free(struct rights *rights);
 
 /** Computes the rights that the current mcomp.cfg gives the holder of `old`. Otherwise like rights_create(); an impersonating node is checked, too. */
 MUST_CHECK enum mcomp_status rights_renew(struct rights **rights, const struct rights *old, struct err *err);
@@ -83,6 +104,21 @@ static inline bool rights_are_stale(const struct rights *rights)
 /** Checks read or write access to all of [from, to). Errors: PERMISSION_DENIED; the message names the user, the range, and the setting that
  *  would allow it. */
 MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err);
+
+/** Like rights_check(), but ignores rights by name. */
+MUST_CHECK enum mcomp_status rights_check_range(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err);
+
+/** Returns true if the user has `names` or `read_names`. Accepts NULL. */
+static inline bool rights_have_patterns(const struct rights *rights)
+{
+    return rights && rights->user && (rights->user->names.count || rights->user->read_names.count);
+}
+
+/** Returns true if the user's patterns allow reading, or with `write` changing, a region of this name. Ignores rights by range. */
+bool rights_match_name(const struct rights *rights, bool write, const char *region_name);
+
+/** Fails with PERMISSION_DENIED, and a message that names the user, the region and the setting that would allow the access. `action` is a verb: "create". */
+enum mcomp_status rights_deny_name(const struct rights *rights, bool write, const char *action, const char *region_name, struct err *err);
 
 /** Returns true if `rights` allow everything that `others` allow. */
 bool rights_include(const struct rights *rights, const struct rights *others);

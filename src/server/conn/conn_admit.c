@@ -83,7 +83,7 @@ bool conn_admit(struct conn *conn, const struct request *request)
 void conn_set_rights(struct conn *conn, struct rights *rights)
 {
     conn->rights = rights;
-    conn->caller.rights = rights;
+    conn->caller.rights = conn->caller.held_rights = rights;
     conn->caller.owner = rights ? rights->owner : 0;
     conn->caller.may_monitor = !rights || rights->privileges & MAY_MONITOR;
     conn->caller.is_node = rights && rights->privileges & MAY_BE_NODE;

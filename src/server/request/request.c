@@ -128,6 +128,7 @@ struct retained_request *request_retain(struct conn *conn, const struct request 
     retained->request.message.full = NULL;
     retained->caller.may_create = message->op == WIRE_OP_OPEN_PART && may_write(conn->caller.rights, message);
     retained->caller.rights = NULL; /* the rights have already been checked */
+    retained->caller.held_rights = rights_hold(conn->rights);
     retained->caller.claim = NULL;
     retained->caller.traffic = &retained->traffic;
     conn->kept++;
@@ -164,6 +165,7 @@ void request_free(struct retained_request *retained)
     conn->io->retained--;
     buffers_account(&conn->io->server->buffers.in, retained->bytes, 0);
     buffers_account(&conn->caller.tenant->buffered, retained->bytes, 0);
+    rights_free(retained->caller.held_rights);
     free(retained->frame);
     free(retained->reply);
     free(retained);

@@ -35,6 +35,7 @@ struct caller {
     uint64_t owner;                   /* Owner ID of the sessions that it may use, or 0 for all. */
     struct tenant *tenant;            /* borrowed */
     const struct rights *rights;      /* NULL if rights are not enforced or were already checked. */
+    struct rights *held_rights;       /* The rights that authorized the request, also on a worker. NULL without TLS. A retained request holds a reference. */
     struct restore_gate_claim *claim; /* The connection's restore claim, or NULL if any needed claim was already made. */
     struct traffic *traffic;          /* Counters that the executing thread updates. */
     struct oplog_client client;
