@@ -40,6 +40,7 @@ def rows():
     yield from data_rows()
     yield from multi_rows()
     yield "status", {"id": 5, "status": {}}, OK
+    yield from region_rows()
     yield from restore_rows()
     yield from session_rows()
     yield from transaction_rows()
@@ -280,6 +281,20 @@ def job_rows():
         yield f"job_get_{name}", {"id": 32, "jobGet": {"part": part, **field}}, PRECONDITION
     yield "job_wait", {"id": 32, "jobWait": {"part": part, "waitMs": 60000}}, PRECONDITION
     yield "job_scan_failed", {"id": 32, "jobScan": {"part": part, "onlyFailed": True, "limit": 100}}, PRECONDITION
+
+
+def region_rows():
+    key = {"name": "dict/shop:cart", "id": BIG, "createdNs": MAX64}
+    # Only grids with TLS use these requests.
+    yield "create_region", {"id": 34, "createRegion": {"name": "matrix", "length": 48, "alignment": 64, "nodePlusOne": 1, "inPlace": True, "address": 4096,
+                                                       "type": "<f8", "shape": [2, 3], "createdNs": MAX64}}, None
+    yield "create_region_part", {"id": 34, "createRegion": {"name": "dict-1/shop:cart", "createdNs": 1, "structure": True, "mayStartSmall": True,
+                                                            "firstPart": key}}, None
+    yield "grow_region", {"id": 34, "growRegion": {"region": key, "length": BIG}}, None
+    yield "drop_region", {"id": 34, "dropRegion": {"region": key}}, None
+    yield "check_name", {"id": 34, "checkName": {"name": "jobs/shop:mails"}}, None
+    yield "quotas", {"id": 34, "quotas": {"user": "shop", "after": "blog"}}, None
+    yield "list_regions", {"id": 34, "listRegions": {"node": 2, "knownVersion": MAX64, "cached": True, "firstSlot": 7}}, None
 
 
 def log_rows():

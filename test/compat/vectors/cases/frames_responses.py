@@ -77,6 +77,7 @@ def rows():
     yield "clients_result_gateway", {"id": 27, "status": "STATUS_OK", "clients": {"clients": [
         {"connection": 1, "user": "user ana", "grpc": True}, {"connection": 2, "user": "user ana", "via": "node 1"}]}}
     yield "impersonate_result", {"id": 27, "status": "STATUS_OK", "impersonate": {}}
+    yield from region_rows()
     yield "end_copies_result", {"id": 27, "status": "STATUS_OK", "endCopies": {"done": True, "waits": "the home process is taking over"}}
     yield "watch_result_no_change", {"id": 23, "status": "STATUS_OK", "watch": {"segmentId": 1}}
     yield from lock_rows()
@@ -177,6 +178,19 @@ def transaction_rows():
         yield f"transaction_{outcome.lower()}", result(outcome)
     yield "transactions_decided", result("COMMITTED", more=["OUTCOME_COMMITTED", "OUTCOME_NO_SESSION", "OUTCOME_MISUSE"])
     yield "transaction_outcome_of_a_later_version", {"id": 18, "status": "STATUS_OK", "transaction": {"outcome": 99, "reason": 77}}
+
+
+def region_rows():
+    ok, entry = {"id": 34, "status": "STATUS_OK"}, b(bytes(range(256)))
+    yield "create_region_result", {**ok, "createRegion": {"entry": entry, "slot": 7, "directorySlots": 1008, "expectedBytes": 1 << 24, "warning": "shared"}}
+    yield "grow_region_result", {**ok, "growRegion": {"warning": "shared"}}
+    yield "drop_region_result", {**ok, "dropRegion": {}}
+    yield "check_name_result", {**ok, "checkName": {}}
+    yield "quotas_result", {**ok, "quotas": {"more": True, "warnings": ["shared"], "users": [
+        {"user": "shop", "names": ["shop:*"], "readNames": ["prices"], "quotaBytes": MAX64, "usedBytes": 4096, "maxNames": 100, "usedNames": 1}]}}
+    yield "list_regions_result", {**ok, "listRegions": {"version": MAX64, "nextSlot": 8, "directorySlots": 1008,
+                                                        "regions": [{"slot": 7, "entry": entry, "grantsRights": True}]}}
+    yield "list_regions_unchanged", {**ok, "listRegions": {"version": 1, "unchanged": True}}
 
 
 def status_rows():
