@@ -4,7 +4,8 @@
 
 A grid of real processes (test/lib/grid.py) for tests in any language. OPTIONS are those of class Grid as JSON: '{"nodes": 3, "snapd": true}'. With "copies": 2
 each node has a second process (test/lib/replicated.py). With "journal": "always" each node has a journal (test/lib/journaled.py). With "unknown":
-[OPERATION, ...] node 0 answers as one of an earlier release (test/lib/old_release.py).
+[OPERATION, ...] node 0 answers as one of an earlier release (test/lib/old_release.py). With "users": {"shop": "names = ...", ...} the grid
+has TLS and these user sections (test/lib/names.py); this excludes "copies" and "journal".
 When the grid serves, a line of JSON on standard output has "config", the path of its mcomp.cfg, "directory", where its files lie, and "environment",
 variables that a client needs: those of its certificate if the grid is secured. Then each line of standard input is a command, answered by one
 line: {"ok": RESULT} or {"error": TEXT}.
@@ -17,6 +18,8 @@ line: {"ok": RESULT} or {"error": TEXT}.
     ["mcomp", ARGUMENT, ...]  run the command line; RESULT is what it printed
     ["lose", NODE, NAME]      with two copies: send a signal to the process that serves the node, and wait until the other one does
     ["return", NODE]          after that: start it again, or let it go on, and wait until there are two copies
+    ["credentials", USER]     with users: RESULT is the user's "environment"; the one in the first line is an administrator's
+    ["users", SECTIONS]       with users: replace all user sections, and wait until the servers have reloaded them
 
 With the end of standard input the grid ends. Exit status 0: all was in order, and nothing was left behind.
 """
@@ -30,6 +33,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 from lib.grid import Grid  # noqa: E402
 from lib.journaled import Journaled  # noqa: E402
+from lib.names import NamesGrid  # noqa: E402
 from lib.old_release import OldReleaseRelay  # noqa: E402
 from lib.replicated import HOME, PRIMARY, SECOND, ReplicatedGrid  # noqa: E402
 from lib.waiting import wait_until  # noqa: E402
@@ -68,10 +72,14 @@ def obey(grid, verb, *arguments):
         lose(grid, *arguments)
     elif verb == "return":
         bring_back(grid, *arguments)
+    elif verb == "credentials":
+        return grid.credentials(*arguments)
+    elif verb == "users":
+        grid.set_users(*arguments)
     elif verb == "mcomp":
         return grid.mcomp(*arguments).stdout.decode()
     else:
-        raise ValueError(f"{verb} is no command; there are kill, start, reset, signal, lose, return and mcomp")
+        raise ValueError(f"{verb} is no command; there are kill, start, reset, signal, lose, return, credentials, users and mcomp")
     return None
 
 
@@ -83,6 +91,8 @@ def main():
     options = json.loads(sys.argv[1] if len(sys.argv) > 1 else "{}")
     unknown, journal = options.pop("unknown", ()), options.pop("journal", None)
     kind = ReplicatedGrid if options.pop("copies", 1) > 1 else functools.partial(Journaled, root=f'journal = "{journal}"') if journal else Grid
+    if "users" in options:
+        kind = NamesGrid
     with contextlib.ExitStack() as stack:
         grid = stack.enter_context(kind(**options))
         if unknown:
