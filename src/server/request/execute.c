@@ -11,6 +11,7 @@
 #include "server/conn/buffers.h"
 #include "server/conn/tenants.h"
 #include "server/journal/writer.h"
+#include "server/names/directory_guard.h"
 #include "server/request/feed.h"
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
@@ -96,7 +97,7 @@ static ALWAYS_INLINE enum execute_result run_operation(const struct executor *ex
     if (__builtin_expect(legacy_guard_applies(executor->node, reply->caller), 0) && !passes_legacy_guard(executor, request, reply, &executed))
         return executed;
     if (!executor->may_sleep) {
-        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX &&
+        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !executor->filter &&
             !journal_writer_refuses_changes(executor->node->journal))
             return read_directly(executor->node, request, reply);
         if (needs_worker(executor->node, operation, payload))
@@ -111,6 +112,22 @@ static ALWAYS_INLINE enum execute_result run_operation(const struct executor *ex
                                                                                                 &reply->wait.writes))
         executed = executor->may_sleep ? operation->run(executor, request, reply) : EXECUTED_WORKER;
     return executed;
+}
+
+/** Like run_operation(), for a caller to whom the directory's guard applies. */
+static __attribute__((noinline)) enum execute_result run_guarded(const struct executor *executor, const struct wire_request *request, uint64_t payload,
+                                                                 struct reply *reply)
+{
+    struct executor filtering = *executor;
+    struct directory_view view;
+    struct err err;
+    for (enum segment_outcome outcome; (outcome = directory_guard_check(executor, reply->caller, request, &view, &err)) != SEGMENT_DONE;) {
+        enum execute_result executed = outcome == SEGMENT_UNDONE ? reply_fail(executor->node, request, reply, err.code, err.text) : reply_defer(reply, outcome);
+        if (executed != EXECUTED_WAIT || segment_last_conflict(executor->node->segment, &reply->wait.location, &reply->wait.writes))
+            return executed;
+    }
+    filtering.filter = &view.filter;
+    return run_operation(view.is_needed ? &filtering : executor, request, payload, reply);
 }
 
 static enum execute_result reject_request(const struct executor *executor, const struct wire_request *request, struct reply *reply,
@@ -272,7 +289,8 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum execute_result executed = run_operation(executor, request, payload, reply);
+    enum execute_result executed = directory_guard_applies(node, reply->caller) ? run_guarded(executor, request, payload, reply)
+                                                                                : run_operation(executor, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->position = journal_position_of(node, request, reply);
         may_reply = executed != EXECUTED_DONE || !reveals_unjournaled_data(node, request, reply);
@@ -373,6 +391,8 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         if (__builtin_expect(is_guarded, 0) && legacy_guard_may_deny(node, message->address, length, !is_read))
             break;
         if (caller->rights && rights_check(caller->rights, !is_read, message->address, message->address + length, &refusal) != MCOMP_OK)
+            break;
+        if (caller->rights && !is_read && directory_guard_is_near(node, message->address + length) && directory_guard_applies(node, caller))
             break;
         uint8_t *data = put_reply_header(request, out);
         if ((is_read ? segment_read(node->segment, offset, length, data, false)

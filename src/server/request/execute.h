@@ -19,6 +19,7 @@ struct executor {
     struct stats *stats;
     bool may_sleep;      /* True on workers, which may block on semaphores and run slow operations. */
     uint64_t received_ns; /* When the request arrived, if it may have waited since. Otherwise 0. */
+    const struct segment_filter *filter; /* Hides directory entries from the current request, or NULL. */
 };
 
 /** Validates and executes a request. Updates the statistics if it completes. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "core/regions/format.h"
+#include "server/names/directory_guard.h"
 
 static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
 {
@@ -97,6 +98,8 @@ static enum mcomp_status check_item(const struct node *node, const struct rights
 {
     uint64_t end = item->address + item->length;
     bool read = item->kind != TXN_ITEM_WRITE, write = txn_item_changes(item); /* an add also returns the old value */
+    if (!write && directory_guard_allows_read(node, rights, item->address, end))
+        return MCOMP_OK;
     enum mcomp_status code = read ? rights_check(rights, false, item->address, end, err) : MCOMP_OK;
     if (code == MCOMP_OK && write)
         code = rights_check(rights, true, item->address, end, err);
@@ -150,6 +153,8 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
     case RIGHT_TO_CONNECT:
         return MCOMP_OK;
     case RIGHT_TO_READ:
+        if (request->op == WIRE_OP_READ && directory_guard_allows_read(node, rights, from, to))
+            return MCOMP_OK;
         return rights_check(rights, false, from, to, err);
     case RIGHT_TO_WRITE:
         return rights_check(rights, true, from, to, err);

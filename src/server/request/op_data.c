@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Read, Write, FetchAdd and CompareAndSwap. */
 #include "server/request/execute.h"
+#include "storage/segment/txn/transaction.h"
 
 /** Returns the request's offset in the segment. An empty range may have any address, and maps to 0. */
 static uint64_t offset_of(const struct node *node, const struct wire_request *request)
@@ -33,10 +34,20 @@ uint64_t read_reply_size(const struct wire_request *request)
     return WIRE_HEADER_BYTES + request->length;
 }
 
+static __attribute__((noinline)) enum segment_outcome read_filtered(const struct executor *executor, const struct wire_request *request, uint8_t *data)
+{
+    const struct txn_item item = {.address = request->address, .length = request->length, .kind = TXN_ITEM_READ};
+    struct segment_items items = {.items = &item, .count = 1, .base = executor->node->base, .answer = data, .filter = executor->filter};
+    struct lane_view view;
+    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+}
+
 enum execute_result run_read(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     uint8_t *data = wire_put_read_result_header(reply->at, request->id, request->length);
-    enum segment_outcome outcome = segment_read(executor->node->segment, offset_of(executor->node, request), request->length, data, executor->may_sleep);
+    enum segment_outcome outcome = executor->filter ? read_filtered(executor, request, data)
+                                                    : segment_read(executor->node->segment, offset_of(executor->node, request), request->length, data,
+                                                                   executor->may_sleep);
     return outcome == SEGMENT_DONE ? reply_end(reply, data + request->length) : reply_defer(reply, outcome);
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/le.h"
 #include "server/journal/writer.h"
+#include "server/names/directory_guard.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
@@ -64,6 +65,8 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     *target = (struct batch_target){.structure = {part->address - node->base, part->length, part->id, kind}};
     if (target->structure.offset >= node->size || part->length > node->size - target->structure.offset || part->length < DICT_CLOCK_END ||
         node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
+        return;
+    if (rights && directory_guard_is_near(node, part->address + part->length) && directory_guard_applies(node, batch->caller))
         return;
     const uint8_t *bytes = segment_look(node->segment, &target->seq_check, target->structure.offset, DICT_CLOCK_END);
     if (!bytes)

@@ -265,12 +265,17 @@ static void record_difference(struct step_txn *txn, uint32_t compare, const stru
 static bool eval_compares(struct txn_context *context, const uint8_t *bytes, uint32_t *failed)
 {
     struct step_txn *txn = context->txn;
+    const struct segment_filter *filter = context->executor->filter;
     uint32_t compares = 0;
     txn->difference_count = 0;
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
         const uint8_t *found = bytes + (item->address - context->executor->node->base);
-        if (item->kind == TXN_ITEM_COMPARE && item->length > 0 && memcmp(found, item->data, item->length) != 0)
+        if (item->kind == TXN_ITEM_COMPARE && segment_filter_applies(filter, item)) {
+            if (!segment_filter_compare(filter, item, found, &txn->differences[txn->difference_count]))
+                txn->differences[txn->difference_count++].compare = compares;
+        } else if (item->kind == TXN_ITEM_COMPARE && item->length > 0 && memcmp(found, item->data, item->length) != 0) {
             record_difference(txn, compares, item, found);
+        }
         compares += item->kind == TXN_ITEM_COMPARE;
     }
     if (txn->difference_count > 0)
@@ -288,12 +293,16 @@ static uint8_t *eval_items(struct txn_context *context, const uint8_t *bytes)
 {
     const struct step_txn *txn = context->txn;
     const struct txn_item *end = txn->items + txn->item_count;
+    const struct segment_filter *filter = context->executor->filter;
     uint8_t *answer = txn->answer;
     uint64_t *sum = context->sum;
     for (const struct txn_item *item = txn->items; item < end; item++) {
         if (item->kind != TXN_ITEM_READ || item->length == 0)
             continue;
-        memcpy(answer, bytes + (item->address - context->executor->node->base), item->length);
+        const uint8_t *stored = bytes + (item->address - context->executor->node->base);
+        memcpy(answer, stored, item->length);
+        if (segment_filter_applies(filter, item))
+            (void)filter->mask(filter, item, stored, answer);
         answer += item->length;
     }
     for (const struct txn_item *item = txn->items; item < end; item++) {

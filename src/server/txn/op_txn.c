@@ -58,12 +58,12 @@ uint64_t multi_reply_size(const struct wire_request *request)
 }
 
 /** Fills in `items` for an Execute or Prepare, except for the result buffer. Returns false if out of memory. */
-static bool build_items(const struct node *node, const struct wire_txn *txn, struct arena *arena, struct segment_items *items)
+static bool build_items(const struct executor *executor, const struct wire_txn *txn, struct segment_items *items)
 {
     uint32_t compares = txn->of_kind[TXN_ITEM_COMPARE];
-    *items = (struct segment_items){.items = txn->items, .count = txn->item_count, .base = node->base};
+    *items = (struct segment_items){.items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
     if (compares > 0)
-        items->differences = arena_alloc(arena, compares * sizeof *items->differences);
+        items->differences = arena_alloc(executor->arena, compares * sizeof *items->differences);
     return compares == 0 || items->differences;
 }
 
@@ -340,15 +340,17 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
     return false;
 }
 
-/** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. */
-static bool has_to_wait(const struct node *node, const struct wire_txn *txn, struct wait_condition *wait)
+/** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. It never waits for bytes that may be hidden. */
+static bool has_to_wait(const struct executor *executor, const struct wire_txn *txn, struct wait_condition *wait)
 {
+    const struct node *node = executor->node;
     uint64_t now_ns = clock_mono_ns();
     if (!wait->until_ns)
         wait->until_ns = now_ns + txn->wait_ms * UINT64_C(1000000);
     bool fails = false;
     for (uint32_t i = 0; now_ns < wait->until_ns && i < txn->item_count && !fails; i++)
-        fails = txn->items[i].kind == TXN_ITEM_COMPARE && find_difference(node, &txn->items[i], wait);
+        fails = txn->items[i].kind == TXN_ITEM_COMPARE && !segment_filter_applies(executor->filter, &txn->items[i]) &&
+                find_difference(node, &txn->items[i], wait);
     return fails && (!txn->has_id || txn_is_new(node, &txn->id));
 }
 
@@ -357,13 +359,13 @@ enum execute_result run_items(const struct executor *executor, const struct wire
     struct segment_items items;
     enum execute_result executed;
     do {
-        if (request->txn->wait_ms && has_to_wait(executor->node, request->txn, &reply->wait)) {
+        if (request->txn->wait_ms && has_to_wait(executor, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;
             reply->wait.region_epoch = request->region_epoch;
             reply->wait.due_ns = 0;
             return EXECUTED_WAIT;
         }
-        if (!build_items(executor->node, request->txn, executor->arena, &items))
+        if (!build_items(executor, request->txn, &items))
             return reply_fail_memory(executor->node, request, reply);
         items.answer = put_success_header(request, reply->at);
         items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
@@ -389,7 +391,7 @@ enum execute_result run_outcome(const struct executor *executor, const struct wi
 enum execute_result run_multi(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *txn = request->txn;
-    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = executor->node->base};
+    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
     struct lane_view view;
     items.answer = arena_alloc(executor->arena, txn->length[TXN_ITEM_READ]);
     if (!items.answer)

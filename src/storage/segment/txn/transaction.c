@@ -288,12 +288,42 @@ static void note_difference(struct segment_items *items, uint32_t compare, const
     memcpy(difference->found, found, difference->bytes);
 }
 
+bool segment_filter_compare(const struct segment_filter *filter, const struct txn_item *item, const uint8_t *stored, struct segment_difference *difference)
+{
+    if (!filter->mask(filter, item, stored, NULL) && is_same(stored, item->data, item->length))
+        return true;
+    difference->bytes = item->length <= TXN_FOUND_BYTES_MAX ? (uint32_t)item->length : 0;
+    memcpy(difference->found, stored, difference->bytes);
+    if (difference->bytes > 0)
+        (void)filter->mask(filter, item, stored, difference->found);
+    return false;
+}
+
+/* Evaluates a read into `read`, or the compare with this number, through the filter. Returns false if the compare fails. */
+static __attribute__((noinline)) bool evaluate_filtered(struct segment_items *items, const struct txn_item *item, uint32_t number, const uint8_t *stored,
+                                                        uint8_t *read)
+{
+    struct segment_difference difference = {.compare = number};
+    if (item->kind == TXN_ITEM_READ) {
+        memcpy(read, stored, item->length);
+        (void)items->filter->mask(items->filter, item, stored, read);
+        return true;
+    }
+    if (segment_filter_compare(items->filter, item, stored, &difference))
+        return true;
+    if (items->differences)
+        items->differences[items->difference_count++] = difference;
+    items->waits = false;
+    return false;
+}
+
 /* Make all compares, and bring what the reads read and the adds find to items->answer. False: some compares do not hold; *failed is the first. The permits are
  * held. */
 static bool look_at_items(const struct plan *plan, uint32_t *failed)
 {
     struct segment_items *items = plan->items;
     uint8_t *read = items->answer, *word = plan->add_count > 0 ? read + plan->read_bytes : NULL;
+    const struct segment_filter *filter = items->filter;
     uint32_t compares = 0;
     bool hold = true;
     items->difference_count = 0;
@@ -303,7 +333,13 @@ static bool look_at_items(const struct plan *plan, uint32_t *failed)
         if (item->length == 0)
             continue; /* it may lie anywhere */
         const uint8_t *bytes = plan->segment->bytes + offset_of(plan, item);
-        if (item->kind == TXN_ITEM_READ) {
+        if (segment_filter_applies(filter, item) && !txn_item_changes(item)) {
+            bool holds = evaluate_filtered(items, item, number, bytes, read);
+            *failed = hold && !holds ? number : *failed;
+            hold &= holds;
+            if (item->kind == TXN_ITEM_READ)
+                read += item->length;
+        } else if (item->kind == TXN_ITEM_READ) {
             if (hold)
                 txn_item_copy(read, bytes, item->length);
             read += item->length;

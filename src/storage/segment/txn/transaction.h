@@ -26,6 +26,23 @@ struct segment_difference {
     uint8_t found[TXN_FOUND_BYTES_MAX];
 };
 
+/** Hides bytes from the reads and compares of one transaction. */
+struct segment_filter {
+    uint64_t from; /* address of the first byte that may be hidden */
+    /** Zeroes the hidden bytes in `copy`, which is a copy of the item's `stored` bytes or NULL. Returns true if a compare of them must fail. Runs while the
+     *  item's stripes are locked, so it must not block. */
+    bool (*mask)(const struct segment_filter *filter, const struct txn_item *item, const uint8_t *stored, uint8_t *copy);
+};
+
+/** Returns true if the item is subject to the filter, which may be NULL. */
+static inline bool segment_filter_applies(const struct segment_filter *filter, const struct txn_item *item)
+{
+    return __builtin_expect(filter != NULL, 0) && item->length > 0 && item->address + item->length > filter->from;
+}
+
+/** Evaluates a compare that is subject to the filter. If it fails, returns false and fills *difference, except for its number. */
+bool segment_filter_compare(const struct segment_filter *filter, const struct txn_item *item, const uint8_t *stored, struct segment_difference *difference);
+
 /** What a transaction does here, as one atomic step: only if all compares find what they expect, the reads, then the writes and the adds. Compares, reads, and
  *  what adds found show the state before it. Writes and adds overlap nothing of each other, and have at most redo_bytes together; ranges without bytes do
  *  nothing, wherever they are. All is borrowed until the call returns. */
@@ -38,6 +55,7 @@ struct segment_items {
     struct segment_difference *differences; /* gets each compare that does not hold, in order; room for all compares. NULL: nobody wants to know */
     uint32_t difference_count;              /* out */
     bool waits; /* only for segment_execute: if a compare does not hold, the outcome is SEGMENT_UNDONE, and nothing is recorded */
+    const struct segment_filter *filter; /* or NULL. A failed compare that is subject to it clears `waits`, since the wait's end would reveal the bytes. */
     struct segment_step *step; /* this is done, and there are no items. NULL: there is none */
     const struct step_arrays *wide; /* the spans and stores of the step, if it has more than fit into it, or is prepared. NULL: they are there */
 };
