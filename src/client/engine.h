@@ -246,6 +246,7 @@ struct operation {
     uint16_t unit;    /* what is too long for one request is cut at multiples of so many bytes; 0: never */
     bool changes;     /* bytes of the grid: nobody knows them when the end is unknown */
     bool may_repeat;  /* though it may have been obeyed, unless piece->changes: the second time changes nothing */
+    bool exhaustion_is_final; /* RESOURCE_EXHAUSTED means no space or quota, and not a busy node, so the request is not repeated */
 };
 
 extern const struct operation operations[OP_COUNT]; /* operations.c */

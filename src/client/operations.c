@@ -9,6 +9,13 @@
         .answer = WIRE_OP_##op, .op_case = MCOMP__V1__REQUEST__OP_##op, .may_repeat = true                                          \
     }
 
+/** Like QUERY(), for a request that takes memory of the grid. */
+#define ALLOCATION(text, op)                                                                                                        \
+    {                                                                                                                               \
+        .name = (text), .role = &role_plain, .check = query_check, .plan = query_plan, .encode = query_encode, .take = query_handle_response, \
+        .answer = WIRE_OP_##op, .op_case = MCOMP__V1__REQUEST__OP_##op, .may_repeat = true, .exhaustion_is_final = true             \
+    }
+
 /** Table entry for a batch of dictionary keys. */
 #define BATCH(text, op, is_read)                                                                                                        \
     {                                                                                                                                   \
@@ -58,6 +65,11 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_END_CLIENTS] = QUERY("end_clients", END_CLIENTS),
     [WIRE_OP_END_COPIES] = QUERY("end_copies", END_COPIES),
     [WIRE_OP_NEW_REGION_EPOCH] = QUERY("new_region_epoch", NEW_REGION_EPOCH),
+
+    [WIRE_OP_CREATE_REGION] = ALLOCATION("create_region", CREATE_REGION),
+    [WIRE_OP_GROW_REGION] = ALLOCATION("grow_region", GROW_REGION),
+    [WIRE_OP_DROP_REGION] = QUERY("drop_region", DROP_REGION),
+    [WIRE_OP_CHECK_NAME] = QUERY("check_name", CHECK_NAME),
 
     [WIRE_OP_TAKE] = QUERY("take", TAKE),
     [WIRE_OP_RELEASE] = QUERY("release", RELEASE),

@@ -120,7 +120,7 @@ static const struct arg_spec create_options[] = {
 
 static const struct arg_spec create_operands[] = {
     {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct create_settings, name),
-     .help = "1 to 64 letters, digits and characters of ._-/,\nbeginning with a letter"},
+     .help = "1 to 64 letters, digits and characters of ._-/:,\nbeginning with a letter; a colon counts as two"},
     {.name = "SIZE", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct create_settings, bytes),
      .help = "number of bytes; not needed with --type"},
 };

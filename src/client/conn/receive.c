@@ -135,7 +135,7 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
     if (is_old)
         atomic_store(&conn->queue->grid->region_epochs[conn->node], response->full->new_region_epoch->region_epoch);
     const struct role *role = piece->op->role;
-    bool try_again = response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE;
+    bool try_again = response->status == MCOMP_UNAVAILABLE || (response->status == MCOMP_RESOURCE_EXHAUSTED && !operations[piece->kind].exhaustion_is_final);
     if (try_again && (!role->may_wait || role->may_wait(piece))) {
         conn_prepend(conn, piece);
         conn_pause(conn, &why);

@@ -10,8 +10,10 @@
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/remote.h"
 
 #define ALIGNMENT 64u
+#define OPEN_ATTEMPTS 8u /* with or_open: how often a region may vanish between a refused creation and the next lookup */
 
 struct create_context {
     struct region_call call;
@@ -52,10 +54,9 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
 {
     struct mcomp_region_info *info = &context->entry.info;
     struct mcomp *grid = context->call.grid;
-    enum mcomp_status status = region_check_name(name, err);
+    enum mcomp_status status = region_parse_name(name, info->name, err);
     if (status != MCOMP_OK)
         return status;
-    snprintf(info->name, sizeof info->name, "%s", name);
     info->bytes = bytes;
     status = apply_array_options(info, options, err);
     if (status != MCOMP_OK)
@@ -243,6 +244,20 @@ static enum mcomp_status try_create(struct create_context *context, struct regio
     return status == MCOMP_OK && !*again ? region_new_handle(&context->call, entry, region) : status;
 }
 
+/** Has the directory's node create the region. Looks it up first, since opening needs fewer rights. Errors: UNIMPLEMENTED as in remote.h. */
+static enum mcomp_status create_remotely(struct create_context *context, const struct mcomp_region_options *options, struct mcomp_region **region)
+{
+    enum mcomp_status status = region_remote_is_used(context->call.grid) ? MCOMP_ALREADY_EXISTS : MCOMP_UNIMPLEMENTED;
+    for (unsigned attempts = context->or_open ? OPEN_ATTEMPTS : 1; status == MCOMP_ALREADY_EXISTS && attempts > 0; attempts--) {
+        struct region_entry existing;
+        status = context->or_open ? region_read_entry(&context->call, context->entry.info.name, &existing) : MCOMP_NOT_FOUND;
+        if (status != MCOMP_NOT_FOUND)
+            return status == MCOMP_OK ? open_existing(context, &existing, region) : status;
+        status = region_remote_create(&context->call, options, &context->entry);
+    }
+    return status == MCOMP_OK ? region_new_handle(&context->call, &context->entry, region) : status;
+}
+
 static enum mcomp_status create(struct create_context *context, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
                                 struct mcomp_region **region)
 {
@@ -253,6 +268,12 @@ static enum mcomp_status create(struct create_context *context, const char *name
         status = mcomp_refresh_nodes(grid, context->call.timeout_ms, context->call.error);
     if (status == MCOMP_OK && apply_options(context, name, bytes, options, &err) != MCOMP_OK)
         return region_set_error(&context->call, &err);
+    if (status == MCOMP_OK && !context->first && !context->entry.is_protected) {
+        status = create_remotely(context, options, region);
+        if (status != MCOMP_UNIMPLEMENTED)
+            return status;
+        status = MCOMP_OK;
+    }
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;

@@ -29,6 +29,12 @@ MUST_CHECK enum mcomp_status region_ensure_placeholder(const struct region_call 
  *  Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
 MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory);
 
+/** Reads the entry of a region. Errors: INVALID_ARGUMENT; NOT_FOUND, also if the user may not see it; those of region_load_directory(). */
+MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, const char *name, struct region_entry *entry);
+
+/** Like mcomp_region_open(), for a caller that goes on to create a missing region: returns NOT_FOUND also if the user may not see it. */
+MUST_CHECK enum mcomp_status region_open_visible(const struct region_call *call, const char *name, struct mcomp_region **region);
+
 /** Like region_load_directory(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range is in use or the nodes are too small. */
 MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory);
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/regions/epochs.h"
+#include "client/regions/remote.h"
 #include "mcomp_txn.h"
 
 #define CLEAR_BYTES (UINT64_C(1) << 20) /* maximum bytes zeroed per transaction */
@@ -122,7 +123,8 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     for (size_t i = 0; i < directory->count && *count < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
         const char *entry_name = entry->info.name;
-        if (entry->state != REGION_IN_USE || (strcmp(entry_name, name) != 0 && !(region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
+        if (entry->state != REGION_IN_USE ||
+            (!region_names_are_equal(entry_name, name) && !(region_part_number(&entry->info, base_name) && region_names_are_equal(base_name, name))))
             continue;
         selected[(*count)++] = entry;
         entry->state = entry->info.in_place ? REGION_FREE : REGION_DROPPED;
@@ -150,6 +152,23 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
     return status;
 }
 
+/** Has the directory's node drop the selected entries. Errors: UNIMPLEMENTED as in remote.h. */
+static enum mcomp_status drop_remotely(const struct region_call *call, const char *name, const struct region_entry *const *selected, size_t count)
+{
+    const struct region_entry *named = NULL;
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        named = region_names_are_equal(selected[i]->info.name, name) ? selected[i] : named;
+        bytes += selected[i]->info.bytes;
+    }
+    if (named)
+        return region_remote_drop(call, &named->info, bytes);
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++) /* parts that have lost their part 0 */
+        status = region_remote_drop(call, &selected[i]->info, selected[i]->info.bytes);
+    return status;
+}
+
 enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
@@ -157,19 +176,22 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
     for (;;) {
         struct region_directory directory;
         const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
-        size_t count;
+        size_t count = 0;
         struct err err;
         bool raced = false;
         enum mcomp_status status = region_load_directory(&call, &directory);
-        if (status != MCOMP_OK)
-            return status;
-        if (select_entries(&directory, name, dropped, &count, &err) != MCOMP_OK) {
+        if (status == MCOMP_OK && select_entries(&directory, name, dropped, &count, &err) != MCOMP_OK) {
             region_directory_free(&directory);
-            return region_set_error(&call, &err);
+            status = region_set_error(&call, &err);
         }
-        status = region_store_entries(&call, &directory, dropped, count, &raced);
-        if (status == MCOMP_OK && !raced)
-            status = finish_drop(&call, &directory, dropped, count);
+        if (status != MCOMP_OK)
+            return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
+        status = drop_remotely(&call, name, dropped, count);
+        if (status == MCOMP_UNIMPLEMENTED) {
+            status = region_store_entries(&call, &directory, dropped, count, &raced);
+            if (status == MCOMP_OK && !raced)
+                status = finish_drop(&call, &directory, dropped, count);
+        }
         region_directory_free(&directory);
         if (status != MCOMP_OK || !raced)
             return status;

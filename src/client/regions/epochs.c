@@ -8,6 +8,7 @@
 #include "base/limits.h"
 #include "client/regions/handle.h"
 #include "client/regions/range.h"
+#include "client/regions/remote.h"
 #include "mcomp_txn.h"
 
 /* ---- invalidating handles ---- */
@@ -68,7 +69,8 @@ static enum mcomp_status report_dropped(const struct region_call *call, const st
     }
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped, or an older snapshot was restored%s", info->name,
                   name_reused ? "; there is another region of that name: open it" : "");
-    return region_set_error(call, &err);
+    (void)region_set_error(call, &err);
+    return name_reused ? MCOMP_NOT_FOUND : region_remote_confirm_missing(call, info->name);
 }
 
 /** Fetches the epochs of nodes `first` to `last`, then verifies that the region still exists. */

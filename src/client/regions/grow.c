@@ -6,6 +6,7 @@
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
 #include "client/regions/region_io.h"
+#include "client/regions/remote.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict.h"
 #include "mcomp_txn.h"
@@ -137,6 +138,18 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
     return finish_grow(call, &entry.info);
 }
 
+/** Like try_grow(), but has the directory's node do it if possible. */
+static enum mcomp_status try_grow_anywhere(const struct region_call *call, struct region_directory *directory, const char *name, uint64_t bytes,
+                                           uint64_t deadline_ns, bool *again)
+{
+    const struct region_entry *entry = region_find(directory, name);
+    enum mcomp_status status = entry ? region_remote_grow(call, &entry->info, bytes) : MCOMP_UNIMPLEMENTED;
+    if (status == MCOMP_UNIMPLEMENTED)
+        return try_grow(call, directory, name, bytes, again);
+    *again = status == MCOMP_NOT_FOUND && clock_mono_ns() < deadline_ns; /* another region may have the name by now */
+    return *again ? MCOMP_OK : status;
+}
+
 /** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or if the node does not migrate. */
 static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry, uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
@@ -160,7 +173,7 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
         status = region_load_directory(&call, &directory);
         if (status == MCOMP_OK) {
             const struct region_entry *entry = region_find(&directory, name);
-            status = has_migrated && entry && entry->info.bytes >= bytes ? MCOMP_OK : try_grow(&call, &directory, name, bytes, &again);
+            status = has_migrated && entry && entry->info.bytes >= bytes ? MCOMP_OK : try_grow_anywhere(&call, &directory, name, bytes, deadline_ns, &again);
             if (status == MCOMP_RESOURCE_EXHAUSTED) {
                 status = migrate_structure(&call, entry, bytes, deadline_ns, &again);
                 has_migrated = true;
@@ -168,5 +181,5 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
             region_directory_free(&directory);
         }
     }
-    return status;
+    return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
 }

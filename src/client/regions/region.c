@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/remote.h"
 
 /** Fills in the context for transactions on the region, including the nodes that it spans. */
 static void init_txn_context(struct mcomp_region *region)
@@ -39,23 +40,38 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     return MCOMP_OK;
 }
 
+enum mcomp_status region_read_entry(const struct region_call *call, const char *name, struct region_entry *entry)
+{
+    char canonical[MCOMP_REGION_NAME_BYTES];
+    struct region_directory directory;
+    const struct region_entry *found;
+    struct err err;
+    if (region_parse_name(name, canonical, &err) != MCOMP_OK)
+        return region_set_error(call, &err);
+    enum mcomp_status status = region_load_directory(call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    if (region_lookup(&directory, canonical, &found, &err) == MCOMP_OK)
+        *entry = *found;
+    else
+        status = region_set_error(call, &err);
+    region_directory_free(&directory);
+    return status;
+}
+
+enum mcomp_status region_open_visible(const struct region_call *call, const char *name, struct mcomp_region **region)
+{
+    struct region_entry entry = {0};
+    enum mcomp_status status = region_read_entry(call, name, &entry);
+    return status == MCOMP_OK ? region_new_handle(call, &entry, region) : status;
+}
+
 enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    struct region_directory directory;
-    const struct region_entry *entry;
-    struct err err;
-    enum mcomp_status status = region_check_name(name, &err);
-    if (status != MCOMP_OK)
-        return region_set_error(&call, &err);
-    status = region_load_directory(&call, &directory);
-    if (status != MCOMP_OK)
-        return status;
-    status = region_lookup(&directory, name, &entry, &err);
-    status = status == MCOMP_OK ? region_new_handle(&call, entry, region) : region_set_error(&call, &err);
-    region_directory_free(&directory);
-    return status;
+    enum mcomp_status status = region_open_visible(&call, name, region);
+    return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
 }
 
 void mcomp_region_close(struct mcomp_region *region)
@@ -112,7 +128,8 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
         return status;
     struct err err;
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
-    return region_set_error(&call, &err);
+    (void)region_set_error(&call, &err);
+    return region_remote_confirm_missing(&call, region->info.name);
 }
 
 enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length, uint64_t *address, struct mcomp_error *error)

@@ -14,6 +14,7 @@
 #include "client/regions/grow_structure.h"
 #include "client/regions/handle.h"
 #include "client/regions/region_io.h"
+#include "client/regions/remote.h"
 #include "client/structures/ranged.h"
 #include "core/structures/dict_layout.h"
 
@@ -35,11 +36,12 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- creating the region ---- */
 
-/** Hashes the name without its prefix, as all clients do. Structures with the same name thus share a node, and a transaction on them
+/** Hashes the stored name without its prefix, as all clients do. Structures with the same name thus share a node, and a transaction on them
  *  involves only that node. */
 static uint32_t hash_name(const char *region)
 {
-    const char *name = strchr(region, '/') + 1;
+    char stored[MCOMP_REGION_NAME_BYTES];
+    const char *name = strchr(region_stored_name(region, stored), '/') + 1;
     return crc32_compute(name, strlen(name));
 }
 
@@ -90,17 +92,17 @@ static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node,
     return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(grid, error, node) : status;
 }
 
-/** Returns true if a new structure on this node starts small, because the node gives it more space when it needs it. The size of a cache or log is its
- *  capacity, so they never do. */
-static bool starts_small(const struct mcomp_dict *dict, uint32_t node)
+/** Returns true if a new structure starts small on a node that gives it more space when it needs it. The size of a cache or log is its capacity, so they
+ *  never do. */
+static bool may_start_small(const struct mcomp_dict *dict)
 {
-    return !dict->bytes && !dict->cache && dict->location.kind != LOCATION_LOG && region_node_migrates(dict->grid, node);
+    return !dict->bytes && !dict->cache && dict->location.kind != LOCATION_LOG;
 }
 
-/** Creates the region of a part, or opens it if another client created it first. The node is derived from the name and part number, to
- *  spread the load; if it is full, the next is tried, and the added nodes last. `first` is part 0, or NULL when creating part 0. */
-static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
-                                       struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
+/** Creates the region of a part by changing the directory. The node is derived from the name and part number, to spread the load; if it is full, the next is
+ *  tried, and the added nodes last. */
+static enum mcomp_status place_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
+                                      struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     struct region_directory directory;
@@ -117,7 +119,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)
             break;
-        part->expected_bytes = starts_small(dict, options.node) ? bytes : 0;
+        part->expected_bytes = may_start_small(dict) && region_node_migrates(dict->grid, options.node) ? bytes : 0;
         if (part->expected_bytes) {
             bytes = dict_small_length(bytes, dict->location.kind == LOCATION_JOBS);
             options.alignment = ALIGNMENT;
@@ -129,6 +131,22 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
         status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
     }
     region_directory_free(&directory);
+    return status;
+}
+
+/** Creates the region of a part, or opens it if another client created it first. `first` is part 0, or NULL when creating part 0. */
+static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
+                                       struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
+{
+    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    const struct region_part_spec spec = {
+        .name = name, .bytes = requested_part_bytes(dict), .may_start_small = may_start_small(dict), .first = first ? &first->region : NULL};
+    struct region_entry entry;
+    enum mcomp_status status = region_remote_create_part(&call, &spec, &entry, &part->expected_bytes);
+    if (status == MCOMP_OK)
+        return region_new_handle(&call, &entry, region);
+    if (status == MCOMP_UNIMPLEMENTED)
+        status = place_region(dict, name, first, part, region, deadline_ns, error);
     return status == MCOMP_ALREADY_EXISTS ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error) : status;
 }
 
@@ -143,9 +161,10 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     struct err err;
     if (region_format_part_name(dict->region, found->number, name, &err) != MCOMP_OK)
         return set_error(error, &err);
-    enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_remaining_ms(deadline_ns), error);
-    if (status == MCOMP_NOT_FOUND && (first || !dict->must_exist))
-        status = create_region(dict, name, first, found, &region, deadline_ns, error);
+    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    enum mcomp_status status = region_open_visible(&call, name, &region);
+    if (status == MCOMP_NOT_FOUND)
+        status = first || !dict->must_exist ? create_region(dict, name, first, found, &region, deadline_ns, error) : region_remote_confirm_missing(&call, name);
     if (status != MCOMP_OK)
         return status;
     found->region = *mcomp_region_info(region);
@@ -381,15 +400,20 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     pthread_mutex_init(&dict->location.lock, NULL);
     dict->location.grid = dict->grid;
     dict->location.refresh = refresh_location;
-    if (strlen(name) > MCOMP_DICT_NAME_MAX)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters", kinds[dict->location.kind].name, MCOMP_DICT_NAME_MAX);
-    if (dict->nodes > 1 && strlen(name) > MCOMP_DICT_SPREAD_NAME_MAX)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a dictionary on several nodes has up to %u characters", MCOMP_DICT_SPREAD_NAME_MAX);
+    const char *note = strchr(name, ':') ? "; a colon counts as two" : "";
+    size_t length = region_stored_name_length(name);
+    char given[MCOMP_REGION_NAME_BYTES];
+    if (length > MCOMP_DICT_NAME_MAX)
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters%s", kinds[dict->location.kind].name, MCOMP_DICT_NAME_MAX, note);
+    if (dict->nodes > 1 && length > MCOMP_DICT_SPREAD_NAME_MAX)
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a dictionary on several nodes has up to %u characters%s", MCOMP_DICT_SPREAD_NAME_MAX, note);
     if (dict->nodes > mcomp_nodes(dict->grid))
         return FAIL(error, MCOMP_INVALID_ARGUMENT, "%s cannot be on %" PRIu32 " nodes: the grid has %" PRIu32, name, dict->nodes, mcomp_nodes(dict->grid));
     if (dict->bytes && dict->bytes < STRUCTURE_BYTES_MIN)
         return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more", dict->bytes, name);
-    (void)snprintf(dict->region, sizeof dict->region, "%s%s", kinds[dict->location.kind].prefix, name);
+    (void)snprintf(given, sizeof given, "%s%s", kinds[dict->location.kind].prefix, name);
+    if (region_parse_name(given, dict->region, &err) != MCOMP_OK)
+        return set_error(error, &err);
     return structure_locate(dict, &args, timeout_ms, error);
 }
 

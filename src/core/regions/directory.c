@@ -112,7 +112,7 @@ const struct region_entry *region_find(const struct region_directory *directory,
 {
     for (size_t i = 0; i < directory->count; i++) {
         const struct region_entry *entry = &directory->entries[i];
-        if (entry->state == REGION_IN_USE && strcmp(entry->info.name, name) == 0)
+        if (entry->state == REGION_IN_USE && region_names_are_equal(entry->info.name, name))
             return entry;
     }
     return NULL;

@@ -140,6 +140,7 @@ bool region_entry_is_protected(const uint8_t *bytes)
 enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err)
 {
     struct mcomp_region_info *info = &entry->info;
+    char stored_name[MCOMP_REGION_NAME_BYTES];
     struct err ignored;
     uint32_t state = le32_get(bytes + STATE_AT), flags = le32_get(bytes + FLAGS_AT);
     const struct entry_layout *layout = flags & EXTENDED ? &extended_layout : &plain_layout;
@@ -165,9 +166,10 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     entry->placeholder = entry->is_extended ? le64_get(bytes + ADDRESS_AT) : 0;
     if (entry->is_protected)
         entry->range = (struct hash_range){le32_get(bytes + HASH_FIRST_AT), le32_get(bytes + HASH_LAST_AT)};
-    bool valid = decode_text_field(info->name, bytes + NAME_AT, NAME_BYTES) && decode_text_field(info->type, bytes + layout->type, TYPE_BYTES);
+    bool valid = decode_text_field(stored_name, bytes + NAME_AT, NAME_BYTES) && !strchr(stored_name, ':') &&
+                 region_parse_name(stored_name, info->name, &ignored) == MCOMP_OK && decode_text_field(info->type, bytes + layout->type, TYPE_BYTES);
     if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && is_location_valid(entry, limit) &&
-        hash_range_is_valid(entry->range) && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
+        hash_range_is_valid(entry->range) && is_array_consistent(info))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", entry->slot);
 }
@@ -177,6 +179,8 @@ void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_
     const struct mcomp_region_info *info = &entry->info;
     const struct entry_layout *layout = entry->is_extended ? &extended_layout : &plain_layout;
     bool is_protected = entry->is_protected || entry->is_extended || entry->is_suspect || hash_range_is_set(entry->range);
+    char stored_name[MCOMP_REGION_NAME_BYTES];
+    region_stored_name(info->name, stored_name);
     memset(bytes, 0, REGION_ENTRY_BYTES);
     le64_put(bytes + ID_AT, info->id);
     le32_put(bytes + STATE_AT, entry->state);
@@ -194,7 +198,7 @@ void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_
     le64_put(bytes + CREATED_AT, info->created_ns);
     le32_put(bytes + layout->dimensions, info->dimensions);
     memcpy(bytes + layout->type, info->type, strnlen(info->type, TYPE_BYTES));
-    memcpy(bytes + NAME_AT, info->name, strnlen(info->name, NAME_BYTES));
+    memcpy(bytes + NAME_AT, stored_name, strlen(stored_name));
     for (uint32_t i = 0; i < info->dimensions; i++)
         le64_put(bytes + SHAPE_AT + i * sizeof(uint64_t), info->shape[i]);
 }
@@ -215,13 +219,61 @@ enum mcomp_status region_check_name(const char *name, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     size_t length = 0;
-    while (length <= NAME_BYTES && name[length] && (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/", name[length])))
+    while (length <= NAME_BYTES && name[length] && (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/:", name[length])))
         length++;
-    if (name[length] == 0 && length <= NAME_BYTES && is_letter(name[0]))
+    if (name[length] == 0 && region_stored_name_length(name) <= NAME_BYTES && is_letter(name[0]))
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT,
-                   "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/', beginning with a letter", text_quote(name, quoted),
-                   NAME_BYTES);
+                   "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/:', beginning with a letter%s",
+                   text_quote(name, quoted), NAME_BYTES, strchr(name, ':') ? "; a colon counts as two" : "");
+}
+
+/** Returns the next character of a name in either spelling, and advances past it. */
+static char next_name_char(const char **at)
+{
+    bool is_escape = (*at)[0] == '.' && (*at)[1] == '-';
+    char c = is_escape ? ':' : **at;
+    *at += is_escape ? 2 : 1;
+    return c;
+}
+
+enum mcomp_status region_parse_name(const char *name, char canonical[MCOMP_REGION_NAME_BYTES], struct err *err)
+{
+    size_t length = 0;
+    enum mcomp_status status = region_check_name(name, err);
+    while (status == MCOMP_OK && *name)
+        canonical[length++] = next_name_char(&name);
+    canonical[length] = 0;
+    return status;
+}
+
+bool region_names_are_equal(const char *a, const char *b)
+{
+    while (*a && *b) {
+        if (next_name_char(&a) != next_name_char(&b))
+            return false;
+    }
+    return *a == *b;
+}
+
+size_t region_stored_name_length(const char *name)
+{
+    size_t length = 0;
+    for (; *name; name++)
+        length += *name == ':' ? 2 : 1;
+    return length;
+}
+
+const char *region_stored_name(const char *name, char stored[MCOMP_REGION_NAME_BYTES])
+{
+    size_t length = 0;
+    for (; *name && length + (*name == ':') < NAME_BYTES; name++) {
+        if (*name == ':')
+            stored[length++] = '.';
+        stored[length++] = *name == ':' ? '-' : *name;
+    }
+    stored[length] = 0;
+    return stored;
 }
 
 #define PART_PREFIX "dict-"
@@ -252,7 +304,7 @@ enum mcomp_status region_format_part_name(const char *base_name, uint32_t part, 
     const char *dict_name = base_name + sizeof REGION_DICT_PREFIX - 1;
     int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", base_name) :
                              snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, dict_name);
-    if (length < (int)MCOMP_REGION_NAME_BYTES)
+    if (length < (int)MCOMP_REGION_NAME_BYTES && region_stored_name_length(name) <= NAME_BYTES)
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "the name %s is too long for a dictionary on several nodes: use up to %zu characters", dict_name,
                    MCOMP_REGION_NAME_BYTES - sizeof PART_PREFIX - sizeof "255/" + 1);

@@ -107,8 +107,23 @@ void region_header_encode(const struct region_header *header, uint8_t bytes[REGI
 MUST_CHECK enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err);
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES]);
 
-/** Validates a region name. Errors: INVALID_ARGUMENT, with a message that lists the allowed characters. */
+/* Earlier releases reject a directory that has a colon in a name, so entries store it as ".-". Names in memory, as in struct region_entry, have the colon.
+ * Users may write either. */
+
+/** Validates a region name in either spelling. Errors: INVALID_ARGUMENT, with a message that lists the allowed characters. */
 MUST_CHECK enum mcomp_status region_check_name(const char *name, struct err *err);
+
+/** Like region_check_name(), and copies the name to `canonical` with a colon for each ".-". */
+MUST_CHECK enum mcomp_status region_parse_name(const char *name, char canonical[MCOMP_REGION_NAME_BYTES], struct err *err);
+
+/** Returns true if the two are spellings of the same name. */
+bool region_names_are_equal(const char *a, const char *b);
+
+/** Returns the length of the stored spelling, to which all limits apply. */
+size_t region_stored_name_length(const char *name);
+
+/** Copies a valid name to `stored` with ".-" for each colon. Hashes of names use this spelling. Returns `stored`. */
+const char *region_stored_name(const char *name, char stored[MCOMP_REGION_NAME_BYTES]);
 
 /** Returns the element size of a numpy type string ("<f8", "|S16", "<M8[ns]"), or 0 if the type is invalid or its elements are not plain data. */
 uint64_t region_type_bytes(const char *type);

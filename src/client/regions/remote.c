@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/regions/remote.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/text.h"
+#include "client/call.h"
+#include "net/tls/context.h"
+
+#define BYTES_PER_TIMEOUT (UINT64_C(1) << 30)
+#define RANDOM_NS_MIN 1000u /* at least the last three digits of a creation time are random */
+
+bool region_remote_is_used(const struct mcomp *grid)
+{
+    struct identity self;
+    if (!grid->security)
+        return false;
+    tls_context_get_identity(grid->security, &self);
+    return grid->impersonation || self.role != IDENTITY_NODE;
+}
+
+/** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if it returns UNIMPLEMENTED. */
+static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message, uint64_t bytes, query_taker *take, void *arg)
+{
+    struct mcomp *grid = call->grid;
+    struct mcomp_error error;
+    if (!region_remote_is_used(grid))
+        return MCOMP_UNIMPLEMENTED;
+    uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms, total_bytes = mcomp_total_size(grid);
+    if (__builtin_mul_overflow(timeout_ms, 1 + (bytes < total_bytes ? bytes : total_bytes) / BYTES_PER_TIMEOUT, &timeout_ms) || timeout_ms > MCOMP_NO_TIMEOUT)
+        timeout_ms = MCOMP_NO_TIMEOUT;
+    enum mcomp_status status = call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, &error);
+    if (status != MCOMP_OK && status != MCOMP_UNIMPLEMENTED)
+        *call->error = error;
+    return status;
+}
+
+static Mcomp__V1__RegionKey make_key(const struct mcomp_region_info *region)
+{
+    Mcomp__V1__RegionKey key = MCOMP__V1__REGION_KEY__INIT;
+    key.name = (char *)region->name;
+    key.id = region->id;
+    key.created_ns = region->created_ns;
+    return key;
+}
+
+/** Prints a node's warning on standard error, since it says that another user can access the region, and a successful call has no other way to report it.
+ *  A gateway has no terminal of its caller to print on. */
+static void print_warning(const struct mcomp *grid, const char *warning)
+{
+    char shown[MCOMP_ERROR_TEXT_BYTES];
+    if (!*warning || grid->impersonation)
+        return;
+    text_show(shown, sizeof shown, warning, strlen(warning));
+    fprintf(stderr, "mcomp: warning: %s\n", shown);
+}
+
+/* ---- creating ---- */
+
+/** Returns the current time, with random digits below the clock's resolution. The node takes two requests with the same name and time for one. */
+static uint64_t make_creation_time(void)
+{
+    struct timespec resolution = {0};
+    uint64_t now_ns = clock_utc_ns(), random;
+    (void)clock_getres(CLOCK_REALTIME, &resolution);
+    uint64_t step_ns = resolution.tv_nsec > (long)RANDOM_NS_MIN ? (uint64_t)resolution.tv_nsec : RANDOM_NS_MIN;
+    return getrandom(&random, sizeof random, GRND_NONBLOCK) == sizeof random ? now_ns - random % step_ns : now_ns;
+}
+
+struct creation {
+    const struct mcomp *grid;
+    const char *name;
+    struct region_entry entry;
+    uint64_t expected_bytes;
+};
+
+static bool take_created_entry(const struct query *query, const Mcomp__V1__Response *response)
+{
+    const Mcomp__V1__CreateRegionResult *result = response->create_region;
+    struct creation *creation = query->arg;
+    const struct region_directory directory = {.grid_bytes = mcomp_size(creation->grid), .header.slots = result->directory_slots};
+    struct region_entry *entry = &creation->entry;
+    struct err ignored;
+    entry->slot = result->slot;
+    if (result->entry.len != REGION_ENTRY_BYTES || result->slot >= result->directory_slots ||
+        (uint64_t)result->directory_slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > mcomp_segment_size(creation->grid) ||
+        region_entry_decode(result->entry.data, region_directory_start(&directory), entry, &ignored) != MCOMP_OK || entry->state != REGION_IN_USE ||
+        strcmp(entry->info.name, creation->name) != 0)
+        return false;
+    creation->expected_bytes = result->expected_bytes;
+    print_warning(creation->grid, result->warning);
+    return true;
+}
+
+static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__CreateRegion *request, struct region_entry *entry, uint64_t *expected_bytes)
+{
+    struct creation creation = {.grid = call->grid, .name = request->name};
+    request->created_ns = make_creation_time();
+    enum mcomp_status status = call_directory_node(call, WIRE_OP_CREATE_REGION, request, request->length, take_created_entry, &creation);
+    if (status == MCOMP_OK) {
+        *entry = creation.entry;
+        *expected_bytes = creation.expected_bytes;
+    }
+    return status;
+}
+
+enum mcomp_status region_remote_create(const struct region_call *call, const struct mcomp_region_options *options, struct region_entry *entry)
+{
+    Mcomp__V1__CreateRegion request = MCOMP__V1__CREATE_REGION__INIT;
+    struct mcomp_region_info *info = &entry->info;
+    uint64_t unused;
+    request.name = info->name;
+    request.length = info->bytes;
+    request.alignment = options->alignment;
+    request.node_plus_one = options->on_node ? options->node + 1 : 0;
+    request.in_place = info->in_place;
+    request.address = info->in_place ? info->address : 0;
+    request.type = info->type;
+    request.n_shape = info->dimensions;
+    request.shape = info->shape;
+    return send_create(call, &request, entry, &unused);
+}
+
+enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec, struct region_entry *entry,
+                                            uint64_t *expected_bytes)
+{
+    Mcomp__V1__CreateRegion request = MCOMP__V1__CREATE_REGION__INIT;
+    Mcomp__V1__RegionKey first;
+    request.name = (char *)spec->name;
+    request.length = spec->bytes;
+    request.structure = true;
+    request.may_start_small = spec->may_start_small;
+    if (spec->first) {
+        first = make_key(spec->first);
+        request.first_part = &first;
+    }
+    return send_create(call, &request, entry, expected_bytes);
+}
+
+/* ---- existing regions ---- */
+
+static bool take_growth_warning(const struct query *query, const Mcomp__V1__Response *response)
+{
+    print_warning(query->arg, response->grow_region->warning);
+    return true;
+}
+
+enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes)
+{
+    Mcomp__V1__GrowRegion request = MCOMP__V1__GROW_REGION__INIT;
+    Mcomp__V1__RegionKey key = make_key(region);
+    request.region = &key;
+    request.length = bytes;
+    return call_directory_node(call, WIRE_OP_GROW_REGION, &request, bytes > region->bytes ? bytes - region->bytes : 0, take_growth_warning, call->grid);
+}
+
+enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes)
+{
+    Mcomp__V1__DropRegion request = MCOMP__V1__DROP_REGION__INIT;
+    Mcomp__V1__RegionKey key = make_key(region);
+    request.region = &key;
+    return call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
+}
+
+enum mcomp_status region_remote_confirm_missing(const struct region_call *call, const char *name)
+{
+    Mcomp__V1__CheckName request = MCOMP__V1__CHECK_NAME__INIT;
+    struct err ignored;
+    if (region_check_name(name, &ignored) != MCOMP_OK) /* no region can have it */
+        return MCOMP_NOT_FOUND;
+    request.name = (char *)name;
+    enum mcomp_status status = call_directory_node(call, WIRE_OP_CHECK_NAME, &request, 0, NULL, NULL);
+    return status == MCOMP_OK || status == MCOMP_UNIMPLEMENTED ? MCOMP_NOT_FOUND : status;
+}
