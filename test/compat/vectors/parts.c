@@ -11,7 +11,7 @@
  *      regions K N TAIL         of a grid that ends with these bytes: ok, the tail encoded anew from what was read, and each region as
  *                               NAME:TYPE:IN_PLACE:ONE_NODE:ADDRESS:LENGTH:ID:ALIGNMENT:CREATED:SHAPE,...
  *      place K N PLACES LENGTH ALIGNMENT ADDED NODE ADDRESS:LENGTH,...  ok ADDRESS, or ok none; NODE and the list of what is taken may be -
- *      name NAME                ok, or INVALID_ARGUMENT
+ *      name NAME                ok SHOWN STORED, or INVALID_ARGUMENT
  *      type TYPE                ok BYTES
  *      typename NAME            ok TYPE; or nothing behind ok: there is none
  *
@@ -383,8 +383,9 @@ static void place_region(char *arguments)
 static void check_name(const char *name)
 {
     struct err err;
-    if (!failed(region_check_name(name, &err), &err))
-        printf("ok");
+    char shown[MCOMP_REGION_NAME_BYTES], stored[MCOMP_REGION_NAME_BYTES];
+    if (!failed(region_parse_name(name, shown, &err), &err))
+        printf("ok %s %s", shown, region_stored_name(name, stored));
 }
 
 int main(void)

@@ -180,6 +180,8 @@ class Parts(unittest.TestCase):
                     self.assertEqual(answer, ("ok", one["address"] or "none"))
         for row in next(one for one in vectors("regions.json") if one["name"] == "names")["names"]:
             self.assertEqual(self.ask("name", row["name"])[0], "ok" if row["valid"] else "INVALID_ARGUMENT", row)
+        for row in next(one for one in vectors("regions.json") if one["name"] == "names")["spellings"]:
+            self.assertEqual(self.ask("name", row["given"]), ("ok", f"{row['shown']} {row['stored']}"))
         for row in next(one for one in vectors("regions.json") if one["name"] == "types")["types"]:
             self.assertEqual(self.ask("type", row["type"]), ("ok", row["bytes"]))
         for row in next(one for one in vectors("regions.json") if one["name"] == "type_names")["type_names"]:

@@ -28,7 +28,7 @@ def entry(one):
     if one["placeholder"] is not None:
         plain, extended = (one["placeholder"], 1, b"", 0), plain
     return struct.pack("<QIIQQQQ24sII64s8QQQ24sII", one["id"], one["state"], flags, *plain[:2], one["alignment"], one["created_ns"], *plain[2:], extended[3],
-                       one["name"].encode(), *shape, *extended[:3], *one["hashes"])
+                       one["name"].replace(":", ".-").encode(), *shape, *extended[:3], *one["hashes"])
 
 
 def tail(header_page, entries):
@@ -49,6 +49,7 @@ ACROSS = region(LONG_NAME, K - 100, 200, id=2**64 - 2, one_node=False, alignment
 CUBE = region("a/cube.of-8_dimensions", 8192, 2 * 6 * 8, id=1, type="<M8[25ns]", shape=[1, 2, 1, 3, 1, 1, 2, 1], one_node=True)
 SCALAR = region("Scalar", 64, 8, id=9, type=">u4", shape=[2])
 DROPPED_REGION = region("gone", 16384, 4096, id=4, state=DROPPED)
+COLONS = region("dict/tenant:42.:-cart:", 128, 64, id=2)
 FREE = bytes(ENTRY)
 PLACEHOLDER = region("mcomp/placeholder", 2 * K, 64, id=2, one_node=True, protected=True)
 ADDED = region("added", 4 * K - 8, 48, id=6, type="<f8", shape=[2, 3], protected=True, placeholder=2 * K)
@@ -66,6 +67,7 @@ DIRECTORIES = [
     ("all_places", header(places=16, used=16, next_id=17),
      [entry(region(f"r{i}", 64 * i, 64, id=i + 1)) for i in range(16)], [region(f"r{i}", 64 * i, 64, id=i + 1) for i in range(16)]),
     ("big_endian_type", header(used=1, next_id=10), [entry(SCALAR)], [SCALAR]),
+    ("colons_are_shown", header(used=1, next_id=3), [entry(COLONS)], [COLONS]),
     ("later_format", header(version=2), [], "FAILED_PRECONDITION"),
     ("more_used_than_places", header(places=16, used=17), [], "DATA_LOSS"),
     ("larger_than_a_node", header(places=1000), [], "DATA_LOSS"),
@@ -76,6 +78,7 @@ DIRECTORIES = [
     ("entry_wraps_around", header(used=1, next_id=4), [entry(region("long", 64, 2**64 - 32))], "DATA_LOSS"),
     ("entry_without_bytes", header(used=1, next_id=4), [entry(region("none", 64, 0))], "DATA_LOSS"),
     ("entry_with_a_bad_name", header(used=1, next_id=4), [entry(region("0x40", 64, 1))], "DATA_LOSS"),
+    ("entry_with_a_stored_colon", header(used=1, next_id=4), [entry(region("a/b", 64, 1)).replace(b"a/b", b"a:b")], "DATA_LOSS"),
     ("entry_with_another_length_than_its_array", header(used=1, next_id=4), [entry(region("array", 64, 25, type="<f8", shape=[3]))], "DATA_LOSS"),
     ("extended_entry", header(used=3, next_id=7), [entry(ADDED), entry(PLACEHOLDER), entry(JOBS)], [JOBS, PLACEHOLDER, ADDED]),
     ("extended_entry_unprotected", header(used=1, next_id=7), [entry({**ADDED, "protected": False})], "DATA_LOSS"),
@@ -134,7 +137,8 @@ ADDED_PLACEMENTS = [
 ]
 
 NAMES = [("a", True), ("Z", True), ("jobs/2026-12.new_1", True), ("a" * 64, True), ("a" * 65, False), ("", False), ("9a", False), ("_a", False), ("a b", False),
-         ("a+1", False), ("\u00e4", False), ("a:b", False)]
+         ("a+1", False), ("\u00e4", False), ("a:b", True), (":a", False), ("a:" + "b" * 61, True), ("a:" + "b" * 62, False), ("a" * 63 + ":", False)]
+SPELLINGS = ["plain.name-1", "tenant:42", "tenant.-42", "a:b.-c", "a::", "a.:-b", "a..--b", "a-.b", "a" * 62 + ":"]
 TYPES = [("<f8", 8), (">i2", 2), ("|u1", 1), ("|b1", 1), ("<c16", 16), ("<U3", 12), ("|S5", 5), ("|V24", 24), ("<M8[ns]", 8), ("<m8[25s]", 8), ("<M8", 8),
          ("<f0", 0), ("f8", 0), ("<x8", 0), ("<f8 ", 0), ("<f", 0), ("|O", 0), ("|O8", 0), ("<M8[", 0), ("<M8[]", 0), ("", 0),
          ("<f08", 0), ("|S99999999999999999999", 0)]
@@ -176,7 +180,8 @@ def cases():
         out.append(case | ({"error": expected} if isinstance(expected, str) else {"regions": [format_region(one) for one in expected]}))
     out += [split_case(*row) for row in SPLITS] + [placement_case(*row) for row in PLACEMENTS]
     out += [placement_case(name, k, nodes, 16, *rest) | {"added_nodes": added} for name, k, nodes, added, *rest in ADDED_PLACEMENTS]
-    out.append({"name": "names", "names": [{"name": name, "valid": valid} for name, valid in NAMES]})
+    out.append({"name": "names", "names": [{"name": name, "valid": valid} for name, valid in NAMES],
+                "spellings": [{"given": name, "shown": name.replace(".-", ":"), "stored": name.replace(":", ".-")} for name in SPELLINGS]})
     out.append({"name": "types", "types": [{"type": name, "bytes": str(size)} for name, size in TYPES]})
     out.append({"name": "type_names", "type_names": [{"name": name, "type": type} for name, type in TYPE_NAMES]})
     return out
