@@ -8,6 +8,7 @@
 #include "config/internal.h"
 
 #define DIGITS "0123456789"
+#define RESTORE_ID_DIGITS 16u
 #define NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS "._-/:"
 #define BLANKS " \t"
 #define STORED_BYTES_MAX (sizeof((struct config_pattern *)0)->text - 1)
@@ -27,18 +28,31 @@ static const char *skip_numbered_prefix(const char *text, const char *prefix)
     return digits ? number + digits : NULL;
 }
 
-const char *patterns_strip_prefix(const char *region_name)
+static const char *skip_structure_prefix(const char *region_name)
 {
     static const char *const prefixes[] = {"dict/", "jobs/", "log/"};
-    const char *rest = skip_numbered_prefix(region_name, "migration/");
-    if ((rest && !*rest) || strcmp(region_name, "mcomp/placeholder") == 0)
-        return NULL;
+    const char *rest;
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
         if ((rest = skip_prefix(region_name, prefixes[i])))
             return rest;
     }
     rest = skip_numbered_prefix(region_name, "dict-");
     return rest && *rest == '/' ? rest + 1 : region_name;
+}
+
+bool patterns_is_restore_name(const char *region_name)
+{
+    const char *name = skip_structure_prefix(region_name), *id = skip_prefix(name, "restoring-");
+    id = id ? id : skip_prefix(name, "replaced-");
+    return id && strspn(id, DIGITS "abcdef") == RESTORE_ID_DIGITS && !id[RESTORE_ID_DIGITS];
+}
+
+const char *patterns_strip_prefix(const char *region_name)
+{
+    const char *rest = skip_numbered_prefix(region_name, "migration/");
+    if ((rest && !*rest) || strcmp(region_name, "mcomp/placeholder") == 0 || patterns_is_restore_name(region_name))
+        return NULL;
+    return skip_structure_prefix(region_name);
 }
 
 static bool pattern_matches(const struct config_pattern *pattern, const char *name)

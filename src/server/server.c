@@ -25,6 +25,7 @@
 #include "server/migration/shared.h"
 #include "server/migration/thread.h"
 #include "server/monitor/disks_status.h"
+#include "server/names/region_service.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
@@ -204,6 +205,8 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
         code = snapshot_agent_start(&server->agent, &server->node, err);
     if (code == MCOMP_OK)
         code = start_locks(server, err);
+    if (code == MCOMP_OK)
+        code = region_service_start(&server->node.regions, &server->node, server->side == COUNCIL_SECOND, server->listen_at, err);
     if (code != MCOMP_OK)
         return code;
     server->io = calloc(config->server.io_threads, sizeof(struct io_thread *));
@@ -401,6 +404,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
 
 void server_stop(struct server *server)
 {
+    region_service_begin_stop(server->node.regions);
     migration_thread_begin_stop(server->migration);
     feed_begin_stop(server->node.feed); /* no thread may wait for it for ever */
     primary_begin_stop(server->node.primary);
@@ -420,6 +424,7 @@ void server_stop(struct server *server)
     primary_stop(server->node.primary); /* it wakes their loops */
     txn_cleanup_stop(server->cleanup); /* its thread releases jobs */
     migration_thread_stop(server->migration);
+    region_service_stop(server->node.regions);
     workers_stop(server->workers);
     if (!journal_writer_stop(server->journal.writer)) { /* not before: all threads that change the segment have ended */
         log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");

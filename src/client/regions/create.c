@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/policy.h"
 #include "client/regions/remote.h"
 
 #define ALIGNMENT 64u
@@ -19,6 +20,8 @@ struct create_context {
     struct region_call call;
     struct region_entry entry;             /* the entry being created */
     struct region_spec spec;
+    struct region_limits limits;
+    uint64_t created_ns;                   /* with a policy: the user's creation time, which identifies a repeated request */
     bool or_open;
     const struct mcomp_region_info *first; /* for an additional part of a dictionary: part 0, which must still exist; otherwise NULL */
     struct region_span *used;              /* owned; nonzero ranges found outside any region */
@@ -73,7 +76,7 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
     info->in_place = options->in_place != 0;
     info->one_node = options->on_node != 0;
     info->address = options->at;
-    info->created_ns = clock_utc_ns();
+    info->created_ns = context->created_ns ? context->created_ns : clock_utc_ns();
     context->entry.state = REGION_IN_USE;
     context->or_open = options->or_open != 0;
     context->spec = (struct region_spec){info->bytes, info->alignment, options->on_node ? options->node : MCOMP_NO_NODE};
@@ -94,6 +97,13 @@ static bool is_still_zero(const struct create_context *context, const struct reg
     return created == surviving;
 }
 
+static enum mcomp_status report_out_of_memory(const struct region_call *call)
+{
+    struct err err;
+    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    return region_set_error(call, &err);
+}
+
 /** Excludes the nonzero byte at `at` from allocation, up to the next sufficiently long run of zero pages. */
 static enum mcomp_status exclude_used_range(struct create_context *context, const struct region_directory *directory, uint64_t at)
 {
@@ -103,25 +113,41 @@ static enum mcomp_status exclude_used_range(struct create_context *context, cons
     if (status != MCOMP_OK)
         return status;
     struct region_span *used = reallocarray(context->used, context->used_count + 1, sizeof *used);
-    if (!used) {
-        struct err err;
-        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_set_error(&context->call, &err);
-    }
+    if (!used)
+        return report_out_of_memory(&context->call);
     context->used = used;
     used[context->used_count++] = span;
+    return MCOMP_OK;
+}
+
+/** Finds an address at which the region avoids other regions, the known nonzero ranges, and what the policy excludes. */
+static enum mcomp_status find_gap(struct create_context *context, const struct region_directory *directory, bool *found)
+{
+    const struct region_limits *limits = &context->limits;
+    struct region_span *spans = calloc(context->used_count + limits->excluded_count + 1, sizeof *spans);
+    size_t count = 0;
+    if (!spans)
+        return report_out_of_memory(&context->call);
+    for (size_t i = 0; i < context->used_count; i++)
+        spans[count++] = context->used[i];
+    for (size_t i = 0; i < limits->excluded_count; i++)
+        spans[count++] = limits->excluded[i];
+    *found = region_choose_address(directory, &context->spec, spans, count, &context->entry.info.address);
+    free(spans);
     return MCOMP_OK;
 }
 
 /** Finds an address at which the region fits and all bytes are zero. Sets *found to false if there is none. */
 static enum mcomp_status choose_address(struct create_context *context, const struct region_directory *directory, bool *found)
 {
-    uint64_t *address = &context->entry.info.address, bytes = context->entry.info.bytes;
-    while ((*found = region_choose_address(directory, &context->spec, context->used, context->used_count, address))) {
+    uint64_t *address = &context->entry.info.address, bytes = region_occupied_bytes(&context->limits, context->entry.info.bytes);
+    enum mcomp_status status;
+    context->spec.bytes = bytes;
+    while ((status = find_gap(context, directory, found)) == MCOMP_OK && *found) {
         uint64_t at;
         if (is_still_zero(context, directory, *address))
             return MCOMP_OK;
-        enum mcomp_status status = region_renew_epochs(&context->call, *address, bytes);
+        status = region_renew_epochs(&context->call, *address, bytes);
         if (status == MCOMP_OK)
             status = region_find_used(&context->call, *address, *address + bytes, &at);
         if (status == MCOMP_OK && at == *address + bytes) {
@@ -134,7 +160,7 @@ static enum mcomp_status choose_address(struct create_context *context, const st
         if (status != MCOMP_OK)
             return status;
     }
-    return MCOMP_OK;
+    return status;
 }
 
 /** Checks that the range of an in-place region, which names existing data, is valid and overlaps no live region. */
@@ -208,18 +234,25 @@ static enum mcomp_status try_create(struct create_context *context, struct regio
     struct region_entry *entry = &context->entry;
     const struct region_entry *existing = region_find(directory, entry->info.name);
     struct err err;
-    enum mcomp_status status = MCOMP_OK;
+    enum mcomp_status status;
     const struct region_entry *first = context->first ? region_find(directory, context->first->name) : NULL;
     if (context->first && (!first || !region_is_same(&first->info, context->first))) {
         (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", context->first->name);
         return region_set_error(&context->call, &err);
     }
+    if (existing && context->created_ns && existing->info.created_ns == context->created_ns) {
+        *entry = *existing;
+        return MCOMP_OK;
+    }
     if (existing)
         return open_existing(context, existing, region);
     bool found = true, has_dropped = false;
-    for (size_t i = 0; i < directory->count; i++)
+    for (size_t i = 0; i < directory->count && !context->call.policy; i++)
         has_dropped |= directory->entries[i].state == REGION_DROPPED;
     entry->slot = region_find_free_slot(directory);
+    status = region_admit(&context->call, directory, NULL, entry, &context->limits);
+    if (status != MCOMP_OK)
+        return status;
     if (entry->info.in_place) {
         if (check_in_place_range(context, directory, &err) != MCOMP_OK)
             return region_set_error(&context->call, &err);
@@ -233,7 +266,7 @@ static enum mcomp_status try_create(struct create_context *context, struct regio
         return status;
     if (!found || entry->slot == directory->header.slots) {
         *again = has_dropped || (!found && has_new_nodes(context, directory));
-        return *again ? region_clear_dropped(&context->call, directory, 0) : report_no_space(context, found);
+        return has_dropped ? region_clear_dropped(&context->call, directory, 0) : *again ? MCOMP_OK : report_no_space(context, found);
     }
     if (!region_set_address(directory, entry, entry->info.address)) {
         *again = true;
@@ -268,7 +301,7 @@ static enum mcomp_status create(struct create_context *context, const char *name
         status = mcomp_refresh_nodes(grid, context->call.timeout_ms, context->call.error);
     if (status == MCOMP_OK && apply_options(context, name, bytes, options, &err) != MCOMP_OK)
         return region_set_error(&context->call, &err);
-    if (status == MCOMP_OK && !context->first && !context->entry.is_protected) {
+    if (status == MCOMP_OK && !context->first && !context->entry.is_protected && !context->call.policy) {
         status = create_remotely(context, options, region);
         if (status != MCOMP_UNIMPLEMENTED)
             return status;
@@ -307,6 +340,15 @@ enum mcomp_status region_ensure_placeholder(const struct region_call *call, cons
                   "dictionaries to a file, drop it, create it again on an added node, and load the file", options.node, REGION_PLACEHOLDER_BYTES,
                   REGION_PLACEHOLDER_NAME);
     return region_set_error(call, &err);
+}
+
+enum mcomp_status region_create_for_user(const struct region_call *call, const struct region_key *key, uint64_t bytes,
+                                         const struct mcomp_region_options *options, const struct mcomp_region_info *first, struct region_entry *entry)
+{
+    struct create_context context = {.call = *call, .created_ns = key->created_ns, .first = first};
+    enum mcomp_status status = create(&context, key->name, bytes, options, NULL);
+    *entry = context.entry;
+    return status;
 }
 
 enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes, const struct mcomp_region_options *options,

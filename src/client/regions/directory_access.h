@@ -5,11 +5,14 @@
 
 #include "core/regions/place.h"
 
+struct region_policy;
+
 /** Context of one API call. */
 struct region_call {
     struct mcomp *grid;
     uint32_t timeout_ms;       /* timeout for each request */
     struct mcomp_error *error; /* never NULL */
+    const struct region_policy *policy; /* NULL unless a node acts for a user; see policy.h */
 };
 
 /** Copies an internal error into call->error. Returns its code. */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/regions/epochs.h"
+#include "client/regions/policy.h"
 #include "client/regions/remote.h"
 #include "mcomp_txn.h"
 
@@ -148,6 +149,54 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
         status = region_clear_dropped(call, directory, info->id);
         if (status != MCOMP_OK)
             report_incomplete_drop(call->error);
+    }
+    return status;
+}
+
+/** Tries once to drop the region under a policy. Sets *raced if the directory changed concurrently. */
+static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name, bool *raced)
+{
+    const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
+    struct region_limits unused;
+    size_t count;
+    struct err err;
+    if (select_entries(directory, name, dropped, &count, &err) != MCOMP_OK)
+        return region_set_error(call, &err);
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++)
+        status = region_admit(call, directory, dropped[i], NULL, &unused);
+    if (status == MCOMP_OK)
+        status = region_store_entries(call, directory, dropped, count, raced);
+    return status == MCOMP_OK && !*raced ? finish_drop(call, directory, dropped, count) : status;
+}
+
+/** Zeroes the dropped regions of this name, and the dropped parts of its dictionary. */
+static enum mcomp_status resume_drop(const struct region_call *call, const struct region_directory *directory, const char *name)
+{
+    const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    size_t count = 0;
+    for (size_t i = 0; i < directory->count && count < REGION_DICT_PARTS_MAX; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        if (entry->state == REGION_DROPPED &&
+            (strcmp(entry->info.name, name) == 0 || (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
+            dropped[count++] = entry;
+    }
+    return finish_drop(call, directory, dropped, count);
+}
+
+enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (bool raced = true; raced && status == MCOMP_OK;) {
+        struct region_directory directory;
+        raced = false;
+        status = region_load_directory(call, &directory);
+        if (status != MCOMP_OK)
+            return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
+        const struct region_entry *entry = region_find_by_key(&directory, key);
+        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, &raced) : resume_drop(call, &directory, key->name);
+        region_directory_free(&directory);
     }
     return status;
 }

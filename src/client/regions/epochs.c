@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "client/regions/handle.h"
+#include "client/regions/policy.h"
 #include "client/regions/range.h"
 #include "client/regions/remote.h"
 #include "mcomp_txn.h"
@@ -16,7 +17,7 @@
 enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes)
 {
     uint64_t segment = mcomp_segment_size(call->grid);
-    enum mcomp_status status = MCOMP_OK;
+    enum mcomp_status status = region_check_progress(call, address, bytes);
     for (uint64_t node = address / segment; status == MCOMP_OK && node <= (address + bytes - 1) / segment; node++)
         status = region_io_fetch_epoch(call->grid, (uint32_t)node, true, call->timeout_ms, call->error);
     return status;

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
+#include "client/regions/policy.h"
 #include "client/regions/region_io.h"
 #include "client/regions/remote.h"
 #include "core/regions/entry_copy.h"
@@ -53,6 +54,17 @@ static uint64_t growth_limit(const struct region_call *call, const struct region
     if (next)
         limit = next->info.address;
     return node_end < limit && (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info))) ? node_end : limit;
+}
+
+/** Lowers the result of growth_limit() to what a policy allows. */
+static uint64_t apply_limits(const struct region_limits *limits, uint64_t old_end, uint64_t limit)
+{
+    for (const struct region_span *span = limits->excluded; span && span < limits->excluded + limits->excluded_count; span++) {
+        if (span->to > old_end && span->from < limit)
+            limit = span->from;
+    }
+    limit -= limits->whole_pages ? limit % REGION_PAGE_BYTES : 0;
+    return limit > old_end ? limit : old_end;
 }
 
 static enum mcomp_status report_no_space(const struct region_call *call, const struct mcomp_region_info *info, uint64_t limit)
@@ -116,16 +128,20 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
         return region_set_error(call, &err);
     if (bytes == found->info.bytes)
         return finish_grow(call, &found->info);
+    struct region_limits limits;
+    enum mcomp_status status = region_admit(call, directory, found, &entry, &limits);
+    if (status != MCOMP_OK)
+        return status;
     if (found->is_extended) /* The end of the area depends on whether a later node has joined. */
         (void)region_has_node(call, directory, (uint32_t)((found->info.address + found->info.bytes - 1) / directory->segment_bytes) + 1);
-    uint64_t old_end = found->info.address + found->info.bytes, limit = growth_limit(call, directory, found), used;
+    uint64_t old_end = found->info.address + found->info.bytes, limit = apply_limits(&limits, old_end, growth_limit(call, directory, found)), used;
     if (bytes > limit - entry.info.address) {
         const struct region_entry *next = region_find_overlap(directory, old_end, limit + 1, found);
-        *again = next && next->state == REGION_DROPPED;
+        *again = next && next->state == REGION_DROPPED && !call->policy;
         return *again ? region_clear_dropped(call, directory, next->info.id) : report_no_space(call, &found->info, limit);
     }
-    uint64_t end = entry.info.address + bytes;
-    enum mcomp_status status = region_renew_epochs(call, old_end, end - old_end);
+    uint64_t end = region_occupied_bytes(&limits, entry.info.address + bytes);
+    status = region_renew_epochs(call, old_end, end - old_end);
     if (status == MCOMP_OK)
         status = region_find_used(call, old_end, end, &used);
     if (status == MCOMP_OK && used < end)
@@ -136,6 +152,28 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
         return status;
     update_entry_copy_after_growth(call, &entry);
     return finish_grow(call, &entry.info);
+}
+
+enum mcomp_status region_grow_for_user(const struct region_call *call, const struct region_key *key, uint64_t bytes)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (bool again = true; again && status == MCOMP_OK;) {
+        struct region_directory directory;
+        struct err err;
+        again = false;
+        status = region_load_directory(call, &directory);
+        if (status != MCOMP_OK)
+            break;
+        const struct region_entry *entry = region_find_by_key(&directory, key);
+        if (entry && entry->state == REGION_IN_USE) {
+            status = try_grow(call, &directory, key->name, bytes, &again);
+        } else {
+            (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped", key->name);
+            status = region_set_error(call, &err);
+        }
+        region_directory_free(&directory);
+    }
+    return status;
 }
 
 /** Like try_grow(), but has the directory's node do it if possible. */

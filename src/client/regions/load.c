@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/units.h"
+#include "client/regions/policy.h"
 #include "mcomp_txn.h"
 
 enum mcomp_status region_set_error(const struct region_call *call, const struct err *err)
@@ -111,7 +112,9 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_set_error(call, &err);
     }
-    enum mcomp_status status = mcomp_txn_begin(call->grid, &txn, error);
+    enum mcomp_status status = region_check_progress(call, header_address, REGION_HEADER_BYTES);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_begin(call->grid, &txn, error);
     if (status != MCOMP_OK) {
         free(bytes);
         return status;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/regions/policy.h"
 #include "mcomp_look.h"
 
 #define READ_BYTES (UINT64_C(1) << 20) /* bytes read per request */
@@ -55,12 +56,18 @@ static enum mcomp_status find_written(const struct region_call *call, uint64_t *
     return MCOMP_OK;
 }
 
+static enum mcomp_status read_chunk(const struct region_call *call, uint64_t address, uint8_t *bytes, uint64_t length)
+{
+    enum mcomp_status status = region_check_progress(call, address, length);
+    return status == MCOMP_OK ? mcomp_read(call->grid, address, bytes, length, call->timeout_ms, call->error) : status;
+}
+
 /** Advances *at to the first nonzero byte, or to `until`. */
 static enum mcomp_status skip_zeros(const struct region_call *call, uint8_t *bytes, uint64_t *at, uint64_t until)
 {
     while (*at < until) {
         uint64_t length = until - *at < READ_BYTES ? until - *at : READ_BYTES;
-        enum mcomp_status status = mcomp_read(call->grid, *at, bytes, length, call->timeout_ms, call->error);
+        enum mcomp_status status = read_chunk(call, *at, bytes, length);
         if (status != MCOMP_OK)
             return status;
         if (!is_zero(bytes, length)) {
@@ -106,7 +113,7 @@ enum mcomp_status region_find_unused(const struct region_call *call, uint64_t fr
     *at = next;
     while (next < to && !found) {
         uint64_t count = to - next < READ_BYTES ? to - next : READ_BYTES;
-        status = mcomp_read(call->grid, next, bytes, count, call->timeout_ms, call->error);
+        status = read_chunk(call, next, bytes, count);
         if (status != MCOMP_OK)
             break;
         for (uint64_t page = 0; page < count && !found; page += REGION_PAGE_BYTES) {

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/crc32.h"
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/epochs.h"
@@ -35,15 +34,6 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 #define FAIL(error, ...) (err_set(&err, __VA_ARGS__), set_error(error, &err))
 
 /* ---- creating the region ---- */
-
-/** Hashes the stored name without its prefix, as all clients do. Structures with the same name thus share a node, and a transaction on them
- *  involves only that node. */
-static uint32_t hash_name(const char *region)
-{
-    char stored[MCOMP_REGION_NAME_BYTES];
-    const char *name = strchr(region_stored_name(region, stored), '/') + 1;
-    return crc32_compute(name, strlen(name));
-}
 
 /** Returns the alignment of a new region. Other structures are aligned likewise, which leaves a gap for each to grow into. A region with an explicit
  *  size needs no gap. */
@@ -110,7 +100,7 @@ static enum mcomp_status place_region(const struct mcomp_dict *dict, const char 
     enum mcomp_status status = region_load_or_create_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
-    uint32_t nodes = mcomp_nodes(dict->grid), preferred = (hash_name(dict->region) % nodes + part->number) % nodes;
+    uint32_t nodes = mcomp_nodes(dict->grid), preferred = region_preferred_node(name, nodes);
     status = MCOMP_RESOURCE_EXHAUSTED;
     for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i)); i++) {
         struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/regions/place.h"
 
+#include "base/crc32.h"
 #include "base/limits.h"
 
 /** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
@@ -74,6 +75,13 @@ bool region_choose_address(const struct region_directory *directory, const struc
     if (*address == UINT64_MAX)
         *address = choose_in_area(directory, spec, used, used_count, region_area(directory, true));
     return *address != UINT64_MAX;
+}
+
+uint32_t region_preferred_node(const char *part_name, uint32_t nodes)
+{
+    char stored[MCOMP_REGION_NAME_BYTES];
+    const char *name = strchr(region_stored_name(part_name, stored), '/') + 1;
+    return (crc32_compute(name, strlen(name)) % nodes + region_parse_part_name(part_name, NULL)) % nodes;
 }
 
 const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self)

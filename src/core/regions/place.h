@@ -30,6 +30,10 @@ uint64_t region_free_bytes(const struct region_directory *directory, uint32_t no
 bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                   uint64_t *address);
 
+/** Returns the initial node that is tried first for a part of a structure. It follows from the part number and a hash of the stored name without its prefix,
+ *  as in all clients. Structures with the same name thus share a node, and a transaction on them involves only that node. */
+uint32_t region_preferred_node(const char *part_name, uint32_t nodes);
+
 /** Returns the first live or dropped region other than `self` that overlaps [from, to), or NULL. */
 const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self);
 

@@ -43,6 +43,7 @@ size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYT
                      line->client, line->op, line->address, line->length, status_name(line->status));
     if (line->file)
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);
+    n = append_name(text, n, "region", line->region ? line->region : "");
     n = append_name(text, n, "who", line->identity);
     n = append_name(text, n, "via", via_text(line->via, via));
     n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, "\n");

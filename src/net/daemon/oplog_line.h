@@ -27,6 +27,7 @@ struct oplog_line {
     const char *identity;        /* identity such as "user ana", or "" if unknown */
     uint16_t via;                /* a VIA_ value */
     const char *file;            /* snapshot file name, or NULL */
+    const char *region;          /* region name, or NULL */
 };
 
 /** Formats the line, including its newline, into `text`. Returns its length. */

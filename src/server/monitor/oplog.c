@@ -27,6 +27,7 @@
 
 struct record {
     uint64_t utc_ns, address, length;
+    char *region;   /* owned, or NULL */
     struct oplog_client client;
     uint8_t op;     /* enum wire_op, or one of the next */
     uint8_t status; /* enum mcomp_status */
@@ -111,6 +112,7 @@ static void put_record(struct oplog *log, uint32_t thread, struct record record)
     uint64_t used = head - atomic_load_explicit(&ring->tail, memory_order_acquire);
     if (used == RING_RECORDS) {
         atomic_fetch_add_explicit(&ring->dropped, 1, memory_order_relaxed);
+        free(record.region);
         return;
     }
     ring->records[head % RING_RECORDS] = record;
@@ -174,6 +176,15 @@ void oplog_event(struct oplog *log, enum oplog_event event, const struct oplog_c
     put_record(log, log->threads, record);
 }
 
+void oplog_record_region(struct oplog *log, const struct oplog_client *client, enum wire_op op, const char *name, uint64_t address, uint64_t length,
+                         enum mcomp_status status)
+{
+    const struct record record = {.utc_ns = clock_utc_ns(), .address = address, .length = length, .region = strdup(name), .client = *client, .op = (uint8_t)op,
+                                  .status = (uint8_t)status};
+    LOCK_GUARD(&log->events);
+    put_record(log, log->threads, record);
+}
+
 /* ---- the writing thread ---- */
 
 static const char *op_name(uint8_t op)
@@ -193,7 +204,8 @@ static size_t format_record(const struct record *record, char *text)
                               .length = record->length,
                               .status = (enum mcomp_status)record->status,
                               .identity = connected_users_name(record->client.who),
-                              .via = record->client.via};
+                              .via = record->client.via,
+                              .region = record->region};
     return oplog_line_format(&line, text);
 }
 
@@ -264,8 +276,10 @@ static void drain(struct oplog *log)
         while (tail != head) {
             size_t used = 0;
             uint64_t lines = 0;
-            for (; tail != head && used + OPLOG_LINE_BYTES <= TEXT_BYTES; tail++, lines++)
+            for (; tail != head && used + OPLOG_LINE_BYTES <= TEXT_BYTES; tail++, lines++) {
                 used += format_record(&ring->records[tail % RING_RECORDS], log->text + used);
+                free(ring->records[tail % RING_RECORDS].region);
+            }
             atomic_store_explicit(&ring->tail, tail, memory_order_release);
             write_text(log, log->text, used, lines);
         }

@@ -52,6 +52,10 @@ enum oplog_event { OPLOG_LOG_IN, OPLOG_REFUSE };
 /** Record it. Any thread; takes a mutex for a moment. */
 void oplog_event(struct oplog *log, enum oplog_event event, const struct oplog_client *client, enum mcomp_status status);
 
+/** Records a request that creates, grows or drops the region `name`, which must be valid. Any thread; takes a mutex for a moment. */
+void oplog_record_region(struct oplog *log, const struct oplog_client *client, enum wire_op op, const char *name, uint64_t address, uint64_t length,
+                         enum mcomp_status status);
+
 /** Ask the writing thread to reopen the file by its path. Any thread. */
 void oplog_reopen(struct oplog *log);
 

@@ -12,6 +12,7 @@ struct buffers;
 struct dict_read_bitmap;
 struct journal_writer;
 struct migration_shared;
+struct region_service;
 struct structure_table;
 struct waiting;
 
@@ -41,6 +42,7 @@ struct node {
     struct waiting *waiting;
     struct structure_table *structures; /* NULL if structures are not tracked. */
     struct migration_shared *migration; /* NULL if structures never migrate. */
+    struct region_service *regions;     /* NULL without TLS, and on nodes that do not hold the region directory. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };

@@ -10,6 +10,7 @@ enum {
     READS = OP_GUARDED | QUERY,
     WRITES = OP_GUARDED | OP_CHANGES | OP_LOGGED | OP_VIA_GATEWAY,
     LOCKS = WRITES | OP_IDEMPOTENT | OP_DEFERRED_REPLY,
+    REGIONS = READS | OP_CHANGES | OP_DEFERRED_REPLY, /* these check rights and write to the operation log themselves, since they go by a name */
     VOTE = WRITES | OP_CLIENT | OP_RECORDED,
     RESTORE = OP_RESTORES | OP_CHANGES | OP_IDEMPOTENT | OP_LOGGED
 };
@@ -27,11 +28,11 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_NEW_REGION_EPOCH] = {"new-region-epoch", OTHER, QUERY | OP_SLOW, RIGHT_TO_NAME, check_nothing, zero_size, small_reply_size, run_new_region_epoch},
     [WIRE_OP_END_COPIES] = {"end-copies", OTHER, OP_IDEMPOTENT, RIGHT_TO_MANAGE, check_nothing, zero_size, small_reply_size, run_end_copies},
 
-    [WIRE_OP_CREATE_REGION] = {"create-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_GROW_REGION] = {"grow-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_DROP_REGION] = {"drop-region", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_CHECK_NAME] = {"check-name", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_QUOTAS] = {"quotas", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_CREATE_REGION] = {"create-region", OTHER, REGIONS, RIGHT_TO_CONNECT, check_change_region, zero_size, small_reply_size, run_change_region},
+    [WIRE_OP_GROW_REGION] = {"grow-region", OTHER, REGIONS, RIGHT_TO_CONNECT, check_change_region, zero_size, small_reply_size, run_change_region},
+    [WIRE_OP_DROP_REGION] = {"drop-region", OTHER, REGIONS, RIGHT_TO_CONNECT, check_change_region, zero_size, small_reply_size, run_change_region},
+    [WIRE_OP_CHECK_NAME] = {"check-name", OTHER, QUERY, RIGHT_TO_CONNECT, check_check_name, zero_size, small_reply_size, run_check_name},
+    [WIRE_OP_QUOTAS] = {"quotas", OTHER, READS | OP_SLOW, RIGHT_TO_CONNECT, check_nothing, zero_size, small_reply_size, run_quotas},
 
     [WIRE_OP_LIST_REGIONS] = {"list-regions", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
 

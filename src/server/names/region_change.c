@@ -1,0 +1,395 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/names/region_change.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/regions/grow_structure.h"
+#include "config/patterns.h"
+#include "core/structures/dict_layout.h"
+#include "server/names/quota.h"
+
+#define QUOTA_DIVISOR 16u                          /* a structure's default length is at most this fraction of its quota, ... */
+#define DEFAULT_BYTES_MIN (4u * DICT_BLOCK_BYTES) /* ... but large enough to be used */
+
+/** What a change that failed with RESOURCE_EXHAUSTED lacks. */
+enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
+
+struct change {
+    const struct region_runner *runner;
+    const struct region_request *request;
+    struct region_result *result;
+    const struct config *config; /* the settings of grant.rights */
+    struct region_grant grant;
+    struct region_policy policy;
+    struct region_call call;
+    struct region_spans excluded;
+    uint64_t generation;         /* of the directory at the last admission; 0 before the first */
+    enum shortage shortage;
+    bool overflows;              /* other users' ranges are no longer avoided */
+    bool may_overflow;           /* the last admission excluded such ranges, and the region could use them */
+    struct region_entry old;     /* the region before it grows */
+};
+
+static enum mcomp_status fail(struct change *change, const struct err *err)
+{
+    return region_set_error(&change->call, err);
+}
+
+/** Returns true if the change itself found no room. A node that is short of something answers with the same status. */
+static bool lacks_room(const struct change *change, enum mcomp_status status)
+{
+    return status == MCOMP_RESOURCE_EXHAUSTED && change->result->error.node == MCOMP_NO_NODE;
+}
+
+/* ---- the policy ---- */
+
+static enum mcomp_status check_settings(const struct change *change, struct err *err)
+{
+    const struct config *current = rights_acquire_config();
+    bool is_same = current == change->config;
+    rights_release_config(current);
+    return is_same ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "mcomp.cfg was reloaded before the region was changed: try again");
+}
+
+static enum mcomp_status check_progress(void *arg, uint64_t address, uint64_t bytes, struct err *err)
+{
+    const struct change *change = arg;
+    enum mcomp_status status = change->runner->check_progress(change->runner->arg, address, bytes, err);
+    bool needs_rights = change->request && change->request->op != WIRE_OP_DROP_REGION; /* zeroing what is dropped needs none */
+    return status == MCOMP_OK && needs_rights ? check_settings(change, err) : status;
+}
+
+static enum mcomp_status check_quotas(struct change *change, const struct region_directory *directory, const struct region_entry *old,
+                                      const struct region_entry *changed, struct err *err)
+{
+    const struct quota_usage more = {.bytes = quota_round_up(changed->info.bytes) - (old ? quota_round_up(old->info.bytes) : 0), .names = !old};
+    change->shortage = LACKS_QUOTA;
+    if (change->grant.rights->user && quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
+        return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
+    change->shortage = LACKS_SLOT;
+    if (!old && region_rules_check_slot(&change->grant, directory, changed->slot, err) != MCOMP_OK)
+        return err->code;
+    change->shortage = !old && changed->slot == directory->header.slots ? LACKS_SLOT : LACKS_MEMORY;
+    return MCOMP_OK;
+}
+
+/** Returns true if a migration could move the structure to where it has `bytes` without overflowing. */
+static bool could_migrate(const struct change *change, const struct region_directory *directory, uint64_t bytes)
+{
+    if (change->config->migration == CONFIG_MIGRATION_OFF || !region_is_structure_name(change->grant.name))
+        return false;
+    uint64_t address;
+    for (uint32_t node = 0; node < mcomp_nodes(change->call.grid) + directory->added_nodes; node++) {
+        const struct region_spec spec = {.bytes = bytes, .alignment = REGION_PART_ALIGNMENT, .node = node};
+        if (region_choose_address(directory, &spec, change->excluded.item, change->excluded.count, &address))
+            return true;
+    }
+    return false;
+}
+
+/** Lists the memory that the region must not gain in change->excluded. */
+static void list_excluded(struct change *change, const struct region_directory *directory, const struct region_entry *old)
+{
+    change->excluded.count = 0;
+    region_rules_add_private_pages(&change->excluded, change->config, directory, old);
+    region_rules_add_forbidden(&change->excluded, &change->grant);
+    size_t required = change->excluded.count;
+    if (!change->overflows)
+        region_rules_add_foreign_ranges(&change->excluded, &change->grant, old);
+    change->may_overflow = change->excluded.count > required && (!change->grant.is_private || change->grant.basis == REGION_BY_RANGE);
+}
+
+static enum mcomp_status admit(void *arg, const struct region_directory *directory, const struct region_entry *old, const struct region_entry *changed,
+                               struct region_limits *limits, struct err *err)
+{
+    struct change *change = arg;
+    if (change->generation && change->generation != directory->header.generation)
+        change->runner->report_conflict(change->runner->arg);
+    change->generation = directory->header.generation;
+    if (changed && !old && region_is_placeholder(changed)) { /* it holds no data, and counts for nobody */
+        change->excluded.count = 0;
+        region_rules_add_private_pages(&change->excluded, change->config, directory, NULL);
+    } else if (check_settings(change, err) != MCOMP_OK || region_rules_check_entry(&change->grant, directory, old, changed, err) != MCOMP_OK ||
+               (changed && check_quotas(change, directory, old, changed, err) != MCOMP_OK)) {
+        return err->code;
+    } else if (changed) {
+        list_excluded(change, directory, old);
+        change->may_overflow = change->may_overflow && !(old && could_migrate(change, directory, changed->info.bytes));
+        limits->whole_pages = change->grant.is_private;
+    }
+    if (old && strcmp(old->info.name, change->grant.name) == 0)
+        change->old = *old;
+    limits->excluded = change->excluded.item;
+    limits->excluded_count = change->excluded.count;
+    return change->excluded.is_incomplete ? err_set(err, MCOMP_UNAVAILABLE, "the node is out of memory") : MCOMP_OK;
+}
+
+/* ---- creating ---- */
+
+static enum mcomp_status create_plain(struct change *change, const struct mcomp_region_info *first)
+{
+    const struct region_request *request = change->request;
+    struct mcomp_region_options options = {.alignment = request->alignment, .on_node = request->node_plus_one != 0, .node = request->node_plus_one - 1,
+                                           .in_place = request->in_place, .at = request->address, .type = request->type[0] ? request->type : NULL,
+                                           .shape = request->shape, .dimensions = request->dimensions};
+    if (change->grant.is_private && !request->in_place && options.alignment < REGION_PAGE_BYTES)
+        options.alignment = REGION_PAGE_BYTES;
+    return region_create_for_user(&change->call, &request->key, request->length, &options, first, &change->result->entry);
+}
+
+/** Returns the most that a structure gets by default under the quotas that it counts for. */
+static uint64_t default_length_max(const struct change *change)
+{
+    uint64_t most = UINT64_MAX;
+    for (size_t i = 0; i < change->config->users; i++) {
+        const struct config_user *user = &change->config->user[i];
+        if (user->quota / QUOTA_DIVISOR < most && patterns_match(&user->names, change->grant.name))
+            most = user->quota / QUOTA_DIVISOR;
+    }
+    return most < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : most / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+}
+
+/** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. */
+static enum mcomp_status choose_default_length(struct change *change, const struct region_directory *directory, uint32_t node, uint64_t *bytes)
+{
+    list_excluded(change, directory, NULL);
+    uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded), most = default_length_max(change);
+    uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
+    uint64_t small = dict_small_length(expected, strncmp(change->grant.name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0);
+    bool is_supported;
+    *bytes = expected;
+    change->result->expected_bytes = 0;
+    if (!change->request->may_start_small || small > most || small > free_bytes)
+        return MCOMP_OK;
+    enum mcomp_status status = region_check_progress(&change->call, node * directory->segment_bytes, 1);
+    if (status == MCOMP_OK) /* connects, after which the client knows whether that node migrates */
+        status = region_query_migration_support(&change->call, node, &is_supported);
+    if (status == MCOMP_OK && region_node_migrates(change->call.grid, node)) {
+        change->result->expected_bytes = expected;
+        *bytes = small;
+    }
+    return status;
+}
+
+/** A part that gets its whole default length is aligned so that it can grow in place. Private parts leave no such gaps if they can migrate, since no quota
+ *  would count them. */
+static uint64_t choose_alignment(const struct change *change, uint64_t bytes)
+{
+    uint64_t alignment = REGION_PART_ALIGNMENT;
+    bool needs_gap = !change->request->length && !change->result->expected_bytes &&
+                     (!change->grant.is_private || change->config->migration == CONFIG_MIGRATION_OFF);
+    while (needs_gap && alignment < DICT_GROWTH_FACTOR * bytes)
+        alignment *= 2;
+    return alignment;
+}
+
+static enum mcomp_status create_part_on(struct change *change, const struct region_directory *directory, uint32_t node, const struct mcomp_region_info *first)
+{
+    const struct region_request *request = change->request;
+    uint64_t bytes = request->length;
+    enum mcomp_status status = bytes ? MCOMP_OK : choose_default_length(change, directory, node, &bytes);
+    if (status != MCOMP_OK)
+        return status;
+    struct mcomp_region_options options = {.alignment = choose_alignment(change, bytes), .on_node = 1, .node = node};
+    status = region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
+    if (!lacks_room(change, status) || change->shortage != LACKS_MEMORY || options.alignment == REGION_PART_ALIGNMENT)
+        return status;
+    options.alignment = REGION_PART_ALIGNMENT;
+    return region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
+}
+
+/** Tries the nodes in the order that clients use without TLS: first the one that the name and part number select, and the added nodes last. */
+static enum mcomp_status create_part(struct change *change, struct region_directory *directory, const struct mcomp_region_info *first)
+{
+    uint32_t nodes = change->config->nodes, preferred = region_preferred_node(change->grant.name, nodes);
+    enum mcomp_status status = create_part_on(change, directory, preferred, first);
+    for (uint32_t i = 1; lacks_room(change, status) && change->shortage == LACKS_MEMORY && i < config_node_count(change->runner->config) &&
+                         region_has_node(&change->call, directory, i); i++)
+        status = create_part_on(change, directory, i < nodes ? (preferred + i) % nodes : i, first);
+    return status;
+}
+
+static enum mcomp_status create(struct change *change)
+{
+    const struct region_request *request = change->request;
+    struct region_directory directory;
+    struct err err;
+    enum mcomp_status status = region_load_or_create_directory(&change->call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    const struct region_entry *existing = region_find(&directory, request->key.name), *first = region_find_by_key(&directory, &request->first_part);
+    change->result->directory_slots = directory.header.slots;
+    if (request->first_part.name[0] && !first) {
+        (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", request->first_part.name);
+        status = fail(change, &err);
+    } else if (existing && existing->is_suspect && change->grant.basis == REGION_BY_NAME) {
+        (void)err_set(&err, MCOMP_PERMISSION_DENIED, REGION_SUSPECT_FORMAT, existing->info.name, existing->info.name);
+        status = fail(change, &err);
+    } else {
+        status = request->is_structure ? create_part(change, &directory, first ? &first->info : NULL) : create_plain(change, first ? &first->info : NULL);
+    }
+    region_directory_free(&directory);
+    return status;
+}
+
+/* ---- making room ---- */
+
+/** Returns true if the two names count for the same user's quota. */
+static bool share_quota(const struct config *config, const char *name, const char *other_name)
+{
+    for (size_t i = 0; i < config->users; i++) {
+        if (patterns_match(&config->user[i].names, name) && patterns_match(&config->user[i].names, other_name))
+            return true;
+    }
+    return false;
+}
+
+bool region_change_is_leftover(const struct config *config, const struct region_entry *entry)
+{
+    return entry->state == REGION_DROPPED && share_quota(config, entry->info.name, entry->info.name);
+}
+
+/** Returns true if freeing a dropped entry could help. The change should not wait for others, which may be large or on a node that is down. */
+static bool is_obstacle(const struct change *change, const struct region_entry *entry)
+{
+    const struct region_request *request = change->request;
+    if (!request)
+        return region_change_is_leftover(change->config, entry);
+    if (change->shortage == LACKS_QUOTA)
+        return share_quota(change->config, request->key.name, entry->info.name);
+    if (request->op == WIRE_OP_GROW_REGION)
+        return entry->info.address > change->old.info.address && entry->info.address - change->old.info.address < quota_round_up(request->length);
+    return true;
+}
+
+/** Returns true if it has freed an entry. Errors are not passed on: they may name other users' regions. */
+static bool clear_obstacles(const struct change *change)
+{
+    struct mcomp_error ignored;
+    struct region_call call = change->call;
+    struct region_directory directory;
+    bool has_cleared = false;
+    call.error = &ignored;
+    if (region_load_directory(&call, &directory) != MCOMP_OK)
+        return false;
+    bool has_failed[GRID_NODES_MAX] = {false};
+    for (const struct region_entry *entry = directory.entries; entry < directory.entries + directory.count; entry++) {
+        uint64_t node = entry->info.address / directory.segment_bytes;
+        if (entry->state != REGION_DROPPED || has_failed[node] || !is_obstacle(change, entry))
+            continue;
+        has_failed[node] = region_clear_dropped(&call, &directory, entry->info.id) != MCOMP_OK;
+        has_cleared |= !has_failed[node];
+    }
+    bool has_changed = has_cleared || directory.header.generation != change->generation; /* another thread may have freed one */
+    region_directory_free(&directory);
+    return has_changed;
+}
+
+static enum mcomp_status try_change(struct change *change)
+{
+    const struct region_request *request = change->request;
+    change->shortage = LACKS_MEMORY;
+    return request->op == WIRE_OP_CREATE_REGION ? create(change) : region_grow_for_user(&change->call, &request->key, request->length);
+}
+
+static void warn_of_overflow(struct change *change)
+{
+    const struct region_entry *old = change->request->op == WIRE_OP_GROW_REGION ? &change->old : NULL;
+    const struct mcomp_region_info *info = &change->result->entry.info;
+    const struct config_user *user = region_rules_find_foreign_user(&change->grant, old, info->address + (old ? old->info.bytes : 0),
+                                                                    info->address + info->bytes);
+    if (user)
+        snprintf(change->result->warning, sizeof change->result->warning, "user %s has rights to the memory of %s, because there was no room outside other "
+                 "users' ranges: narrow `read` and `write` in mcomp.cfg, or use `names`", user->name, info->name);
+}
+
+static void explain_lack_of_memory(struct change *change)
+{
+    struct err err;
+    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "%s", change->result->error.text);
+    if (change->grant.basis == REGION_BY_RANGE) {
+        err_append(&err, "; only memory in the user's `read` and `write` counts");
+    } else if (change->grant.is_private && region_rules_find_foreign_user(&change->grant, NULL, 0, region_header_address(config_grid_bytes(change->config)))) {
+        err_append(&err, "; a region that matches a pattern never gets memory in a user's `read` or `write`");
+    }
+    (void)fail(change, &err);
+}
+
+static enum mcomp_status create_or_grow(struct change *change)
+{
+    enum mcomp_status status = try_change(change);
+    if (lacks_room(change, status) && clear_obstacles(change))
+        status = try_change(change);
+    if (lacks_room(change, status) && change->shortage == LACKS_MEMORY && change->may_overflow) {
+        change->overflows = true;
+        status = try_change(change);
+    }
+    if (change->request->op == WIRE_OP_GROW_REGION) {
+        change->result->entry = change->old;
+        change->result->entry.info.bytes = change->request->length;
+    }
+    if (status == MCOMP_OK && change->overflows)
+        warn_of_overflow(change);
+    if (lacks_room(change, status) && change->shortage == LACKS_MEMORY)
+        explain_lack_of_memory(change);
+    return status;
+}
+
+/* ---- entry points ---- */
+
+enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config, const struct rights *rights,
+                                          const struct region_request *request, struct err *err)
+{
+    const char *action = request->op == WIRE_OP_CREATE_REGION ? "create" : request->op == WIRE_OP_GROW_REGION ? "grow" : "drop";
+    *grant = (struct region_grant){.rights = rights, .name = request->key.name, .action = action, .total_bytes = config_total_bytes(node_config)};
+    enum mcomp_status status = region_rules_authorize(grant, request->in_place, err);
+    if (status == MCOMP_OK && grant->basis == REGION_BY_NAME && request->alignment > REGION_PART_ALIGNMENT) /* no quota would count the gaps */
+        return err_set(err, MCOMP_PERMISSION_DENIED, "`names` allows an alignment of at most %" PRIu64 " bytes, and %s would have %" PRIu64,
+                       REGION_PART_ALIGNMENT, request->key.name, request->alignment);
+    return status;
+}
+
+static void init_change(struct change *change, const struct region_runner *runner, const struct region_request *request, struct region_result *result)
+{
+    *change = (struct change){.runner = runner, .request = request, .result = result, .policy = {admit, check_progress, change},
+                              .call = {.grid = runner->grid, .timeout_ms = runner->timeout_ms, .error = &result->error, .policy = &change->policy}};
+}
+
+enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights, const struct region_request *request,
+                                    struct region_result *result)
+{
+    struct change change;
+    struct rights *current = NULL;
+    struct err err;
+    enum mcomp_status status;
+    init_change(&change, runner, request, result);
+    if (rights_renew(&current, rights, &err) != MCOMP_OK) {
+        err.code = err.code == MCOMP_UNAUTHENTICATED ? MCOMP_PERMISSION_DENIED : MCOMP_UNAVAILABLE;
+        return fail(&change, &err);
+    }
+    change.config = current->config;
+    if (region_change_authorize(&change.grant, runner->config, current, request, &err) != MCOMP_OK) {
+        status = fail(&change, &err);
+    } else if (request->op == WIRE_OP_DROP_REGION) {
+        status = region_drop_for_user(&change.call, &request->key);
+        result->entry = change.old;
+    } else {
+        status = create_or_grow(&change);
+    }
+    free(change.excluded.item);
+    rights_free(current);
+    return status;
+}
+
+void region_change_clear_leftovers(const struct region_runner *runner)
+{
+    struct region_result unused;
+    struct change change;
+    init_change(&change, runner, NULL, &unused);
+    change.config = rights_acquire_config();
+    (void)clear_obstacles(&change);
+    rights_release_config(change.config);
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Carries out one CreateRegion, GrowRegion or DropRegion with the node's own client. Blocks on this and other nodes, so it must not run on a worker. */
+#ifndef SERVER_NAMES_REGION_CHANGE_H
+#define SERVER_NAMES_REGION_CHANGE_H
+
+#include "client/regions/policy.h"
+#include "net/wire/wire.h"
+#include "server/names/region_rules.h"
+
+#define REGION_WARNING_BYTES 384u
+
+/** A validated request. It owns no memory. */
+struct region_request {
+    enum wire_op op;
+    struct region_key key; /* the id is 0 for a new region */
+    uint64_t length;
+    /* The rest is as in CreateRegion: */
+    uint64_t alignment, address, shape[MCOMP_REGION_DIMENSIONS_MAX];
+    uint32_t node_plus_one, dimensions;
+    char type[MCOMP_REGION_TYPE_BYTES];
+    bool in_place, is_structure, may_start_small;
+    struct region_key first_part; /* the name is empty if there is none */
+};
+
+struct region_result {
+    struct mcomp_error error;
+    struct region_entry entry; /* the region after it was created or grown, or before it was dropped; otherwise zeros */
+    uint32_t directory_slots;
+    uint64_t expected_bytes;
+    char warning[REGION_WARNING_BYTES];
+};
+
+/** Where a change runs. */
+struct region_runner {
+    const struct config *config; /* the node's own, which knows how many nodes have joined */
+    struct mcomp *grid;
+    uint32_t timeout_ms;         /* for each request to a node */
+    /** As in struct region_policy. */
+    enum mcomp_status (*check_progress)(void *arg, uint64_t address, uint64_t bytes, struct err *err);
+    /** Reports that the work starts over, because the directory has changed. */
+    void (*report_conflict)(void *arg);
+    void *arg;
+};
+
+/** Checks the request against the rights, without looking at the directory. Errors: PERMISSION_DENIED. */
+MUST_CHECK enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config, const struct rights *rights,
+                                                     const struct region_request *request, struct err *err);
+
+/** Runs the request for the holder of `rights`, under the settings now in effect. `result` starts as zeros. An error from a node has result->error.node set. */
+MUST_CHECK enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights, const struct region_request *request,
+                                               struct region_result *result);
+
+/** Returns true if the region was dropped but not yet zeroed, and counts for a quota. */
+bool region_change_is_leftover(const struct config *config, const struct region_entry *entry);
+
+/** Zeroes and frees the leftovers. Skips those whose nodes fail. */
+void region_change_clear_leftovers(const struct region_runner *runner);
+
+#endif
