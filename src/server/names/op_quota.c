@@ -134,14 +134,16 @@ static enum mcomp_status check_user(const struct config *config, const struct ri
 enum execute_result run_quotas(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;
-    if (!node_holds_directory(node))
-        return local_directory_redirect(node, request, reply);
     struct region_directory directory = {0};
     const struct config *config = rights_acquire_config();
     struct quota_report report = {.node = node, .config = config ? config : node->config, .directory = &directory, .arena = executor->arena,
                                   .result = MCOMP__V1__QUOTA_RESULT__INIT};
     struct err err;
     enum mcomp_status status = check_user(report.config, reply->caller->held_rights, request->full->quotas->user, &err);
+    if (status == MCOMP_OK && !node_holds_directory(node)) {
+        rights_release_config(config);
+        return local_directory_redirect(node, request, reply);
+    }
     if (status == MCOMP_OK && config_has_patterns(report.config)) {
         status = local_directory_read(&directory, node, &err);
         status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* nothing is used yet */

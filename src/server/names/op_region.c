@@ -98,11 +98,11 @@ enum execute_result run_change_region(const struct executor *executor, const str
     struct region_request parsed;
     struct region_grant grant;
     struct err err;
-    if (!node->regions)
-        return local_directory_redirect(node, request, reply);
     enum mcomp_status status = parse_request(&parsed, request, &err);
     if (status == MCOMP_OK)
         status = region_change_authorize(&grant, node->config, caller->held_rights, &parsed, &err);
+    if (status == MCOMP_OK && !node->regions)
+        return local_directory_redirect(node, request, reply);
     if (status == MCOMP_OK)
         status = submit(node, caller, request, &parsed, &err);
     if (status == MCOMP_OK)

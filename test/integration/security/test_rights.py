@@ -85,6 +85,11 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "clients": ({}, MONITORS),
     "end_clients": ({"user": "user eve"}, {"root"}),
     "new_region_epoch": ({}, WRITERS | {"clerk"}),
+    "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),  # there is no such node
+    "grow_region": ({"region": {"name": "x"}, "length": 1}, WRITERS | {"clerk"}),
+    "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
+    "check_name": ({"name": "x"}, READERS | {"clerk"}),
+    "quotas": ({"user": "eve"}, MONITORS),
     "restore_lost": ({"restore_id": 1}, RESTORERS),
     "restore_data": ({"restore_id": 1, "zeros": 4096}, RESTORERS),
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),

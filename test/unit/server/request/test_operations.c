@@ -45,6 +45,11 @@ static const struct expected {
     {"end_clients", "end-clients", "other", false, false},
     {"end_copies", "end-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},
+    {"create_region", "create-region", "other", false, true}, /* these three write their own lines to the operation log */
+    {"grow_region", "grow-region", "other", false, true},
+    {"drop_region", "drop-region", "other", false, true},
+    {"check_name", "check-name", "other", false, true},
+    {"quotas", "quotas", "other", false, true},
     {"take", "take", "other", true, true},
     {"release", "release", "other", true, true},
     {"keep_owner", "keep-owner", "other", false, true},
