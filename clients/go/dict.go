@@ -410,7 +410,8 @@ type dictBase struct {
 }
 
 func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOption) dictBase {
-	e := dictBase{structure: structure{grid: g, name: name, region: dictPrefix + name, size: size, dict: &pbDictOptions{Cache: cache}, cache: new(partCache)}}
+	e := dictBase{structure: structure{grid: g, name: name, region: shownName(dictPrefix + name), size: size, dict: &pbDictOptions{Cache: cache},
+		cache: new(partCache)}}
 	for _, o := range options {
 		if o.expire != nil {
 			e.expire = o.expire

@@ -40,6 +40,7 @@ const (
 	flagOneNode   = 2
 	flagProtected = 4
 	flagExtended  = 8
+	flagSuspect   = 16
 
 	dictPrefix = "dict/" // name prefix of regions that hold dictionaries
 	jobsPrefix = "jobs/" // name prefix of regions that hold job queues
@@ -83,6 +84,23 @@ var (
 	regionType = regexp.MustCompile(`^[<>|](?:[biufcSV]([1-9][0-9]*)|U([1-9][0-9]*)|[mM]([1-9][0-9]*)(?:\[[A-Za-z0-9]+\])?)$`)
 )
 
+// storedName returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole directory.
+func storedName(name string) string { return strings.ReplaceAll(name, ":", ".-") }
+
+// shownName is the inverse of storedName. This package keeps and compares region names in this spelling.
+func shownName(name string) string { return strings.ReplaceAll(name, ".-", ":") }
+
+// isRegionName reports whether a name is valid, in either spelling.
+func isRegionName(name string) bool { return regionName.MatchString(storedName(name)) }
+
+func checkRegionName(name string) *Error {
+	if isRegionName(name) {
+		return nil
+	}
+	return failf(InvalidArgument, "%q is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter; "+
+		"a colon counts as two", name)
+}
+
 // A RegionInfo describes a region as recorded in the directory.
 type RegionInfo struct {
 	Name      string
@@ -105,6 +123,7 @@ type regionEntry struct {
 	hashes      hashRange // set for a part of a split dictionary
 	protected   bool      // older clients may not change the entry
 	extended    bool      // the region is on added nodes
+	suspect     bool      // a recovery could not verify whose data the region holds, so it grants no rights by name
 	placeholder uint64    // if extended, the address of the placeholder
 }
 
@@ -335,7 +354,7 @@ func (d *directory) decodeEntry(data []byte) (e regionEntry, valid bool) {
 		return e, true
 	}
 	flags := le.Uint32(data[12:])
-	e.protected, e.extended = flags&flagProtected != 0, flags&flagExtended != 0
+	e.protected, e.extended, e.suspect = flags&flagProtected != 0, flags&flagExtended != 0, flags&flagSuspect != 0
 	at := e.layout()
 	dimensions := le.Uint32(data[at.dimensions:])
 	e.Address, e.Length, e.Alignment = le.Uint64(data[at.address:]), le.Uint64(data[at.length:]), le.Uint64(data[32:])
@@ -356,6 +375,7 @@ func (d *directory) decodeEntry(data []byte) (e regionEntry, valid bool) {
 		e.Length == 0 || !placed || (e.hashes.isSet() && e.hashes.first >= e.hashes.last) {
 		return e, false
 	}
+	e.Name = shownName(e.Name)
 	for i := 0; i < int(dimensions); i++ {
 		e.Shape = append(e.Shape, le.Uint64(data[144+8*i:]))
 	}
@@ -377,6 +397,9 @@ func (e *regionEntry) encode() []byte {
 	if e.protected {
 		flags |= flagProtected
 	}
+	if e.suspect {
+		flags |= flagSuspect
+	}
 	if e.extended { // to older clients, the region is one byte of the placeholder
 		flags |= flagExtended
 		le.PutUint64(out[16:], e.placeholder)
@@ -392,7 +415,7 @@ func (e *regionEntry) encode() []byte {
 	le.PutUint64(out[40:], uint64(e.Created.UnixNano()))
 	copy(out[at.elementType:][:24], e.Type)
 	le.PutUint32(out[at.dimensions:], uint32(len(e.Shape)))
-	copy(out[80:144], e.Name)
+	copy(out[80:144], storedName(e.Name))
 	le.PutUint32(out[248:], e.hashes.first)
 	le.PutUint32(out[252:], e.hashes.last)
 	for i, n := range e.Shape {
@@ -419,8 +442,9 @@ func (d *directory) find(name string) (*regionEntry, *Error) {
 	return nil, failf(NotFound, "there is no region %q%s", name, nearest)
 }
 
-// lookUp returns the named region, or nil.
+// lookUp returns the named region, or nil. The name may have either spelling.
 func (d *directory) lookUp(name string) *regionEntry {
+	name = shownName(name)
 	for i := range d.entries {
 		if e := &d.entries[i]; e.state == regionInUse && e.Name == name {
 			return e

@@ -4,6 +4,7 @@ package mcomp
 
 import (
 	"context"
+	"log"
 	"math"
 	"time"
 )
@@ -20,6 +21,10 @@ type Hook struct {
 
 	// Disconnected is called with the error when a connection is lost or cannot be established. It must not block.
 	Disconnected func(node int, address string, reason error)
+
+	// Warning is called with a node's warning about a call that has succeeded, such as a new region in memory that another user can access. If no hook has
+	// this function, warnings are logged with package log.
+	Warning func(text string)
 }
 
 // A Call describes the call that Hook.Call intercepts.
@@ -107,6 +112,25 @@ func (n *node) notifyHooks(reason *Error) {
 		if reason != nil && hook.Disconnected != nil {
 			hook.Disconnected(n.number, n.address, reason)
 		}
+	}
+}
+
+// warn reports a node's warning, unless it is empty.
+func (g *Grid) warn(text string) {
+	if text == "" {
+		return
+	}
+	reported := false
+	if hooks := g.hooks.Load(); hooks != nil {
+		for _, hook := range *hooks {
+			if hook.Warning != nil {
+				hook.Warning(text)
+				reported = true
+			}
+		}
+	}
+	if !reported {
+		log.Printf("mcomp: warning: %s", text)
 	}
 }
 

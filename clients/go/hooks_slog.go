@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// LogHook returns a Hook that logs successful calls and new connections at level Debug, failed calls at Info, and lost or failed connections at Warn.
+// LogHook returns a Hook that logs successful calls and new connections at level Debug, failed calls at Info, and lost or failed connections and the nodes'
+// warnings at Warn.
 func LogHook(logger *slog.Logger) Hook {
 	return Hook{
 		Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
@@ -42,6 +43,9 @@ func LogHook(logger *slog.Logger) Hook {
 		},
 		Disconnected: func(node int, address string, reason error) {
 			logger.Warn("mcomp disconnected", "node", node, "address", address, "error", reason)
+		},
+		Warning: func(text string) {
+			logger.Warn("mcomp warning", "text", text)
 		},
 	}
 }

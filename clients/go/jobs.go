@@ -77,7 +77,7 @@ func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 	if options == nil {
 		options = new(JobOptions)
 	}
-	q := &Queue{structure{grid: g, name: name, region: jobsPrefix + name, size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
+	q := &Queue{structure{grid: g, name: name, region: shownName(jobsPrefix + name), size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
 		cache: new(partCache)}, options.Lease, options.Pause, options.MaxPause, options.Backoff, options.Failed}
 	if q.lease == 0 {
 		q.lease = jobLease

@@ -115,7 +115,7 @@ func (g *Grid) Membership(ctx context.Context, place string, options *LockOption
 // FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes.
 func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	name, offset, inRegion := strings.Cut(place, "+")
-	if !regionName.MatchString(name) {
+	if !isRegionName(name) {
 		name, offset, inRegion = "", place, true
 	}
 	address := uint64(0)
@@ -129,17 +129,7 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 		if address%wordBytes != 0 {
 			return 0, failf(InvalidArgument, "a lock cannot be at %s: its address must be a multiple of %d", place, wordBytes).of("lock", nil, nil)
 		}
-		region, err := g.Region(ctx, name)
-		if errors.Is(err, NotFound) && address <= lockBytes-wordBytes { // a larger offset requires an existing region
-			// Prefer the node that stores the directory: a lock that outlived its name would still be held when another client recreates the name.
-			region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
-			if errors.Is(err, ResourceExhausted) || errors.Is(err, PermissionDenied) {
-				region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes})
-			}
-		}
-		if errors.Is(err, AlreadyExists) { // another client created it concurrently
-			region, err = g.Region(ctx, name)
-		}
+		region, err := g.lockRegion(ctx, name, address)
 		if err == nil && !inRegion && (region.Length != lockBytes || region.Type != "") {
 			return 0, failf(InvalidArgument, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the first %d bytes",
 				name, name, name, wordBytes).of("lock", nil, nil)
@@ -155,6 +145,29 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 		return 0, fail.of("lock", nil, nil)
 	}
 	return address, nil
+}
+
+// lockRegion returns the region of the lock at this offset, and creates it if necessary.
+func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64) (*Region, error) {
+	if offset > lockBytes-wordBytes { // a larger offset requires an existing region
+		return g.Region(ctx, name)
+	}
+	there, err := g.lookUpRegion(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if there != nil {
+		return g.regionOf(there), nil
+	}
+	// Prefer the node that stores the directory: a lock that outlived its name would still be held when another client recreates the name.
+	region, err := g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
+	if errors.Is(err, ResourceExhausted) || errors.Is(err, PermissionDenied) {
+		region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes})
+	}
+	if errors.Is(err, AlreadyExists) { // another client created it concurrently
+		return g.Region(ctx, name)
+	}
+	return region, err
 }
 
 func (g *Grid) checkLock(address uint64) *Error {

@@ -64,7 +64,7 @@ func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
 
 // Log returns the named log, which is created on first use.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
-	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), cache: new(partCache)}, new(atomic.Pointer[logPosition])}
+	l := &Log{structure{grid: g, name: name, region: shownName(logPrefix + name), log: new(pbLogOptions), cache: new(partCache)}, new(atomic.Pointer[logPosition])}
 	for _, option := range options {
 		l.size = option.size
 	}

@@ -310,6 +310,9 @@ func (n *node) ask(ctx context.Context, message *pbRequest, accept func(*pbRespo
 		r := &request{op: op, accept: accept, done: make(chan struct{}, 1)}
 		r.deadline, _ = ctx.Deadline()
 		n.exchange(ctx, r)
+		if r.refused && isFullError(message, r.fail) {
+			return nil, r.fail
+		}
 		if r.again && r.refused {
 			pauses++
 			pause(ctx, pauses, backoffFirst, backoffLast)

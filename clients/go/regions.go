@@ -33,17 +33,43 @@ type NewRegion struct {
 	OrOpen    bool // open an existing region of this name if its length, type and shape match
 }
 
-// Region opens the named region. A NotFound error suggests the closest existing name.
+// Region opens the named region. A NotFound error suggests the closest existing name. In a secured grid, a name that the user may not use fails with
+// PermissionDenied, whether or not the region exists.
 func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
-	d, err := g.directory(ctx)
+	_, e, err := g.findEntry(ctx, "region", name)
 	if err != nil {
 		return nil, err
 	}
-	e, fail := d.find(name)
-	if fail != nil {
-		return nil, fail.of("region", nil, nil)
-	}
 	return g.regionOf(e), nil
+}
+
+// findEntry reads the directory, and returns it with the entry of a region. If there is none, the error is PermissionDenied for a name that the user may not
+// see, and otherwise NotFound.
+func (g *Grid) findEntry(ctx context.Context, op, name string) (d *directory, e *regionEntry, err error) {
+	if d, err = g.directory(ctx); err == nil {
+		var fail *Error
+		if e, fail = d.find(name); fail != nil {
+			err = fail.of(op, nil, nil)
+		}
+	}
+	if errors.Is(err, NotFound) {
+		if problem := g.checkName(ctx, op, name); problem != nil {
+			err = problem
+		}
+	}
+	return d, e, err
+}
+
+// lookUpRegion returns the entry of a region, or nil if the user sees none of this name.
+func (g *Grid) lookUpRegion(ctx context.Context, name string) (*regionEntry, error) {
+	d, err := g.directory(ctx)
+	if errors.Is(err, NotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.lookUp(name), nil
 }
 
 // regionOf returns a Region for a directory entry.
@@ -53,7 +79,7 @@ func (g *Grid) regionOf(e *regionEntry) *Region {
 	return r
 }
 
-// Regions returns all regions, sorted by address.
+// Regions returns all regions that the user may see, sorted by address.
 func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 	d, err := g.directory(ctx)
 	if errors.Is(err, NotFound) {
@@ -70,17 +96,13 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 	return all, nil
 }
 
-// CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space.
+// CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space or
+// the user's quota is used up.
 func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
 	e, fail := g.newEntry(&spec)
 	if fail != nil {
 		return nil, fail.of("create region", nil, nil)
 	}
-	return g.createRegion(ctx, &spec, e, nil)
-}
-
-// createRegion implements CreateRegion. For a later part of a dictionary, first is the first part, and errMoved is returned if that has changed.
-func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regionEntry) (*Region, error) {
 	if (spec.OnNode && spec.Node >= len(g.nodes)) || (spec.InPlace && spec.At >= g.Size()) {
 		if err := g.RefreshNodes(ctx); err != nil {
 			return nil, err
@@ -89,6 +111,24 @@ func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regi
 	if spec.OnNode && spec.Node >= g.TotalNodes() {
 		return nil, failf(InvalidArgument, "there is no node %d: the grid has %d", spec.Node, g.TotalNodes()).of("create region", nil, nil)
 	}
+	if region, err := g.requestRegion(ctx, &spec, e); !errors.Is(err, errNoRegionService) {
+		return region, err
+	}
+	return g.createRegion(ctx, &spec, e, nil)
+}
+
+// openExisting returns the region that has the name of the new entry e, if spec allows that.
+func (g *Grid) openExisting(there *regionEntry, spec *NewRegion, e *regionEntry) (*Region, error) {
+	isOurs := g.identity != nil && there.Created.Equal(e.Created) // a server created it for us, and an older one took over before it responded
+	if (spec.OrOpen || isOurs) && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
+		return g.regionOf(there), nil
+	}
+	return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
+}
+
+// createRegion creates a region by changing the directory. For a later part of a dictionary, first is the first part, and errMoved is returned if that has
+// changed.
+func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regionEntry) (*Region, error) {
 	var used [][2]uint64
 	for {
 		d, err := g.ensureDirectory(ctx)
@@ -99,10 +139,7 @@ func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regi
 			return nil, errMoved
 		}
 		if there := d.lookUp(e.Name); there != nil {
-			if spec.OrOpen && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
-				return g.regionOf(there), nil
-			}
-			return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
+			return g.openExisting(there, spec, e)
 		}
 		if done, err := g.tryCreate(ctx, d, spec, e, &used); err != nil || done {
 			return g.regionOf(e), err
@@ -210,10 +247,10 @@ func (g *Grid) prepareEntry(ctx context.Context, d *directory, e *regionEntry) (
 
 // newEntry validates a region's specification and builds its directory entry.
 func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
-	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: spec.Name, Address: spec.At, Length: spec.Length, Type: spec.Type,
+	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: shownName(spec.Name), Address: spec.At, Length: spec.Length, Type: spec.Type,
 		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: time.Now(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
-	if !regionName.MatchString(e.Name) {
-		return nil, failf(InvalidArgument, "%q is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter", e.Name)
+	if fail := checkRegionName(spec.Name); fail != nil {
+		return nil, fail
 	}
 	if e.Type != "" || len(e.Shape) > 0 {
 		e.Type = canonicalType(e.Type)
@@ -256,13 +293,9 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 // growInPlace extends a region without moving it.
 func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Region, error) {
 	for {
-		d, err := g.directory(ctx)
+		d, there, err := g.findEntry(ctx, "grow region", name)
 		if err != nil {
 			return nil, err
-		}
-		there, fail := d.find(name)
-		if fail != nil {
-			return nil, fail.of("grow region", nil, nil)
 		}
 		e := *there
 		row := uint64(1)
@@ -277,6 +310,11 @@ func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Re
 		}
 		if length == e.Length {
 			return g.regionOf(&e), nil
+		}
+		if region, err := g.requestGrowth(ctx, &e, length); errors.Is(err, errMoved) {
+			continue
+		} else if !errors.Is(err, errNoRegionService) {
+			return region, err
 		}
 		limit, next, err := g.growthLimit(ctx, d, &e, length)
 		if err != nil {
@@ -354,11 +392,14 @@ func (g *Grid) holdsStructure(ctx context.Context, e *regionEntry) (bool, error)
 // dictionary's regions on other nodes.
 func (g *Grid) DropRegion(ctx context.Context, name string) error {
 	for {
-		d, err := g.directory(ctx)
+		d, found, err := g.findEntry(ctx, "drop region", name)
 		if err != nil {
 			return err
 		}
-		all, fail := d.markDropped(name)
+		if err = g.requestDrop(ctx, d, found); !errors.Is(err, errNoRegionService) {
+			return err
+		}
+		all, fail := d.markDropped(found.Name)
 		if fail != nil {
 			return fail.of("drop region", nil, nil)
 		}

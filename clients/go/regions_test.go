@@ -59,6 +59,7 @@ type regionCase struct {
 		Type  string
 		Bytes number
 	}
+	Spellings []struct{ Given, Shown, Stored string }
 	TypeNames []struct{ Name, Type string } `json:"type_names"`
 }
 
@@ -82,8 +83,13 @@ func TestRegionVectors(t *testing.T) {
 			}
 		}
 		for _, one := range c.Names {
-			if regionName.MatchString(one.Name) != one.Valid {
+			if isRegionName(one.Name) != one.Valid {
 				t.Errorf("name %q: want %v", one.Name, one.Valid)
+			}
+		}
+		for _, one := range c.Spellings {
+			if shown, stored := shownName(one.Given), storedName(one.Given); shown != one.Shown || stored != one.Stored {
+				t.Errorf("name %q is shown as %q and stored as %q", one.Given, shown, stored)
 			}
 		}
 		for _, one := range c.Types {

@@ -241,7 +241,7 @@ func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pb
 	if err == nil && e.hashes != (hashRange{options.GetHashFirst(), options.GetHashLast()}) {
 		err = failf(DataLoss, "the region %s holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it",
 			e.Name).of("open_part", nil, nil)
-	} else if !isRegionGone(err) {
+	} else if !isRegionGone(err) && !errors.Is(err, PermissionDenied) { // rights by name follow a region that moves
 		return found, err
 	}
 	d, problem := o.grid.directory(ctx)
@@ -252,6 +252,9 @@ func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pb
 		return nil, problem
 	case create == nil && errors.Is(err, NotFound):
 		return nil, nil
+	case e.suspect && errors.Is(err, PermissionDenied):
+		return nil, failf(PermissionDenied, "region %s is suspect, because a recovery could not verify whose data it holds: an administrator must drop it, "+
+			"or run 'mcomp region trust %s'", e.Name, e.Name).of("open_part", nil, nil)
 	}
 	return nil, err
 }

@@ -57,8 +57,8 @@ func (s *structure) checkNew() *Error {
 		return failf(InvalidArgument, "%d bytes are too few for %s: use 1 MiB or more", s.size, s.name)
 	case parts > len(s.grid.nodes):
 		return failf(InvalidArgument, "%s cannot be on %d nodes: the grid has %d", s.name, parts, len(s.grid.nodes))
-	case parts > 1 && len(s.name) > partNameMax:
-		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters", partNameMax)
+	case parts > 1 && len(storedName(s.name)) > partNameMax:
+		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters; a colon counts as two", partNameMax)
 	}
 	return nil
 }
@@ -71,7 +71,10 @@ func (s *structure) create(ctx context.Context, number int, first *regionEntry) 
 		return nil, 0, fail.of("create region", nil, nil)
 	}
 	g, name, initial := s.grid, partName(s.region, number), len(s.grid.nodes)
-	start := int(crc32.ChecksumIEEE([]byte(s.name))%uint32(initial)) + number
+	if region, expected, err = s.requestPart(ctx, name, first); !errors.Is(err, errNoRegionService) {
+		return region, expected, err
+	}
+	start := int(crc32.ChecksumIEEE([]byte(storedName(s.name)))%uint32(initial)) + number
 	for attempt := 0; attempt < g.TotalNodes(); attempt++ {
 		node := attempt
 		if attempt < initial { // added nodes come last, since older clients cannot use them
@@ -103,7 +106,7 @@ func (s *structure) createOnNode(ctx context.Context, name string, n *node, firs
 		return nil, 0, err
 	}
 	length, alignment := s.lengthOfPart(d.freeBytes(n.number)), uint64(partAlignment)
-	if s.size == 0 && s.log == nil && !s.dict.GetCache() && n.migrates.Load() {
+	if s.mayStartSmall() && n.migrates.Load() {
 		length, expected = s.smallLength(length), length
 	}
 	for s.size == 0 && expected == 0 && alignment < partGrowth*length { // all clients use the same alignment, which leaves each part space to grow
@@ -120,6 +123,9 @@ func (s *structure) createOnNode(ctx context.Context, name string, n *node, firs
 		}
 	}
 }
+
+// mayStartSmall reports whether a new part can start small and grow by migration. Caches and logs never grow by themselves.
+func (s *structure) mayStartSmall() bool { return s.size == 0 && s.log == nil && !s.dict.GetCache() }
 
 // lengthOfPart returns the length of a new part on a node with `free` unused bytes.
 func (s *structure) lengthOfPart(free uint64) uint64 {
@@ -215,6 +221,10 @@ func (g *Grid) requestMigration(ctx context.Context, e *regionEntry, length uint
 		refused.Status = ResourceExhausted
 	} else if isRegionGone(err) {
 		return nil
+	} else if errors.Is(err, PermissionDenied) { // rights by name follow a region that moves
+		if d, problem := g.directory(ctx); problem == nil && !d.has(e) {
+			return nil
+		}
 	}
 	return err
 }

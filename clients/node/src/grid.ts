@@ -16,8 +16,8 @@ import {DictionaryStore} from "./structures/entries.js";
 import {refreshNodes} from "./conn/growth.js";
 import {Epochs} from "./base/epochs.js";
 import {McompError, type StatusName} from "./base/errors.js";
-import type {Op} from "./wire/frame.js";
-import type {Response, StatusResult} from "./gen/mcomp_pb.js";
+import type {Op, ResultKind, ResultOf} from "./wire/frame.js";
+import type {StatusResult} from "./gen/mcomp_pb.js";
 import type {GridAccess} from "./structures/access.js";
 import {type ConnectionInfo, operationName, publishConnectionEvent} from "./base/hooks.js";
 import {Queue} from "./structures/jobs.js";
@@ -38,6 +38,7 @@ import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
 import type {Region} from "./regions/region.js";
 import {type NewRegion, Regions} from "./regions/regions.js";
+import {RegionService} from "./regions/service.js";
 import {checkFit, hasSameShape, Restore, type Restored} from "./snapshots/restore.js";
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
@@ -110,9 +111,6 @@ export interface GridEvents {
     /** One was lost, or could not be made; it is tried again when a call needs it. */
     disconnected(connection: ConnectionInfo): void;
 }
-
-type ResultKind = NonNullable<Response["result"]["case"]>;
-type ResultOf<Kind extends ResultKind> = Extract<Response["result"], {case: Kind}>["value"];
 
 const TIMEOUT = 10000, CONNECT_TIMEOUT = 2000; // ms
 const LOCK_BYTES = 64;   // of its region: a whole line, so that no transaction meets it by chance
@@ -512,9 +510,10 @@ export class Grid extends EventEmitter {
         const create = (node?: number) => this.createRegion(name, {length: LOCK_BYTES, orOpen: true, node}, options);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
-        const region = await find().catch(otherwise(mayCreate ? ["NOT_FOUND"] : [], () => create(last)
+        const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;
+        const region = existing ? names.open(existing) : await create(last)
             .catch(otherwise(["RESOURCE_EXHAUSTED", "PERMISSION_DENIED"], () => create()))
-            .catch(otherwise(["ALREADY_EXISTS"], find)))); // meanwhile
+            .catch(otherwise(["ALREADY_EXISTS"], find)); // meanwhile
         if (offset === undefined && (region.info.length !== BigInt(LOCK_BYTES) || region.info.type))
             throw new McompError({status: "INVALID_ARGUMENT", text: `region ${name} does not hold a lock: name the lock ${name}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
@@ -588,7 +587,9 @@ export class Grid extends EventEmitter {
     }
 
     private names(options: CallOptions): Regions {
-        return new Regions(this, this.context, this.timeoutMs, options);
+        const service = new RegionService(this.context, async (node, op, kind, take, factor) =>
+            (await this.ask(node, op, kind, take, {...options, timeoutMs: (options.timeoutMs ?? this.timeoutMs) * factor})).value);
+        return new Regions(this, this.context, this.timeoutMs, options, service);
     }
 
     /** @internal Returns how many pages were ever written in each cell of a page-aligned range on one node, or undefined if the node refuses to tell. */
@@ -615,18 +616,18 @@ export class Grid extends EventEmitter {
     }
 
     /** The region of this name. Here and below, the options are those of each call that it takes.
-     *  Errors: NOT_FOUND, with the nearest name there is. */
+     *  Errors: NOT_FOUND, with the nearest name there is; PERMISSION_DENIED for a name that the user may not use, whether or not the region exists. */
     async region(name: string, options: CallOptions = {}): Promise<Region> {
         return this.names(options).find(name);
     }
 
-    /** All regions, in the order of their addresses. */
+    /** All regions that the user may see, in the order of their addresses. */
     async regions(options: CallOptions = {}): Promise<RegionInfo[]> {
         return this.names(options).list();
     }
 
     /** Give a name to bytes that are zero and have none, or, with `at`, to those that are there.
-     *  Errors: ALREADY_EXISTS, RESOURCE_EXHAUSTED if there is no room, INVALID_ARGUMENT. */
+     *  Errors: ALREADY_EXISTS, RESOURCE_EXHAUSTED if there is no space or the user's quota is used up, INVALID_ARGUMENT. */
     async createRegion(name: string, wanted: NewRegion, options: CallOptions = {}): Promise<Region> {
         return this.names(options).create(name, wanted);
     }

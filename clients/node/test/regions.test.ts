@@ -2,7 +2,8 @@
 // Tests the region directory against the test vectors, and regions against real servers.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
-import {canonicalType, Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, isValidName, PAGE, State, typeBytes} from "../src/regions/directory.js";
+import {canonicalType, Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, isValidName, PAGE, shownName, State, storedName,
+    typeBytes} from "../src/regions/directory.js";
 import {crc32} from "../src/base/crc32.js";
 import {findPart, listSplitParts, toggleId} from "../src/structures/parts.js";
 import {Grid, McompError, type Region} from "../src/index.js";
@@ -13,6 +14,7 @@ interface RegionJson { name: string; type: string; address: string; length: stri
 interface RegionCase { name: string; segment_size: string; nodes: number; tail?: string; error?: string; regions?: RegionJson[]; places: number;
     taken?: {address: string; length: string}[]; length: string; alignment: string; node: number | null; address: string | null;
     names?: {name: string; valid: boolean}[]; types?: {type: string; bytes: string}[];
+    spellings?: {given: string; shown: string; stored: string}[];
     type_names?: {name: string; type: string}[]; added_nodes?: number;
     split?: {region: string; seed: string; keys?: {key: string; region: string; id: string}[]} }
 
@@ -61,6 +63,8 @@ describe("regions.json", () => {
             }
             for (const {name, valid} of vector.names ?? [])
                 assert.equal(isValidName(name), valid, name);
+            for (const {given, shown, stored} of vector.spellings ?? [])
+                assert.deepEqual([shownName(given), storedName(given)], [shown, stored]);
             for (const {type, bytes} of vector.types ?? [])
                 assert.equal(`${typeBytes(type)}`, bytes, type);
             for (const {name, type} of vector.type_names ?? [])

@@ -630,7 +630,8 @@ export class Connection implements FrameSink, MonitoredConnection {
         if (piece.state === "ghost")
             return;
         piece.state = "idle";
-        if (isBusy(why.status) && !this.sessions.isOpening(piece)) { // that a node has no session left need not stop what needs none
+        const isFull = why.status === "RESOURCE_EXHAUSTED" && piece.needsSpace;
+        if (isBusy(why.status) && !isFull && !this.sessions.isOpening(piece)) { // that a node has no session left need not stop what needs none
             this.again([piece]);
             this.pause(why);
             return;

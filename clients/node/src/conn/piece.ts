@@ -63,6 +63,11 @@ export abstract class Piece implements Listed<Piece> {
         return false;
     }
 
+    /** True if RESOURCE_EXHAUSTED means that the grid or a quota is full. Otherwise it means that the node is busy, and the request is repeated. */
+    get needsSpace(): boolean {
+        return false;
+    }
+
     abstract encode(id: number, timeoutMs: number): Frame;
     /** The caller's memory that it still needs is there: what is to be sent, or the place for what is read. */
     hasMemory(): boolean {
@@ -256,6 +261,10 @@ export class MessagePiece extends Piece {
     constructor(owner: PieceOwner, private readonly op: Op, private readonly onResult: (result: Response["result"]) => boolean,
         private readonly epochs?: Epochs) {
         super(owner);
+    }
+
+    override get needsSpace(): boolean {
+        return this.op?.case === "createRegion" || this.op?.case === "growRegion";
     }
 
     encode(id: number, timeoutMs: number): Frame {

@@ -17,7 +17,7 @@ const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,63}$/;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
 
 export enum State { FREE = 0, IN_USE = 1, DROPPED = 2 }
-export enum Flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8 }
+export enum Flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8, SUSPECT = 16 }
 
 /** Describes a region: a named range of the grid. */
 export interface RegionInfo {
@@ -53,6 +53,8 @@ export interface Entry extends RegionInfo {
     readonly state: State;
     /** True if older clients may not change the entry. */
     readonly isProtected?: boolean | undefined;
+    /** True if a recovery could not verify whose data the region holds. It then grants no rights by name. */
+    readonly isSuspect?: boolean | undefined;
     /** Set for a part of a split dictionary. */
     readonly hashes?: HashRange | undefined;
     /** The address of the placeholder if the entry is extended, which means that the region is on added nodes. */
@@ -64,8 +66,26 @@ export interface Span {
     readonly to: bigint;
 }
 
+/** Returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole directory. */
+export function storedName(name: string): string {
+    return name.replaceAll(":", ".-");
+}
+
+/** The inverse of storedName(). This package keeps and compares region names in this spelling. */
+export function shownName(name: string): string {
+    return name.replaceAll(".-", ":");
+}
+
+/** Returns true if a name is valid, in either spelling. */
 export function isValidName(name: string): boolean {
-    return NAME.test(name);
+    return NAME.test(storedName(name));
+}
+
+/** Throws INVALID_ARGUMENT unless the name is valid. */
+export function validateName(name: string): void {
+    if (!isValidName(name))
+        throw fail("INVALID_ARGUMENT", `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning `
+            + "with a letter; a colon counts as two");
 }
 
 /** Returns the size in bytes of one element of a NumPy type, or 0 if the type is invalid. */
@@ -124,7 +144,7 @@ export function encodeEntry(entry: Entry): Buffer {
     out.writeUInt32LE(entry.state, 8);
     const {placeholder, hashes} = entry, isExtended = placeholder !== undefined, at = fieldsOf(entry);
     out.writeUInt32LE((entry.inPlace ? Flag.IN_PLACE : 0) | (entry.oneNode ? Flag.ONE_NODE : 0) | (entry.isProtected ? Flag.PROTECTED : 0)
-        | (isExtended ? Flag.EXTENDED : 0), 12);
+        | (isExtended ? Flag.EXTENDED : 0) | (entry.isSuspect ? Flag.SUSPECT : 0), 12);
     // in an extended entry, older clients see one byte of the placeholder
     [placeholder ?? 0n, 1n, entry.alignment, entry.createdNs].forEach((value, i) => out.writeBigUInt64LE(value, 16 + 8 * i));
     out.writeBigUInt64LE(entry.address, at.address);
@@ -133,7 +153,7 @@ export function encodeEntry(entry: Entry): Buffer {
     out.writeUInt32LE(entry.shape.length, at.dimensions);
     out.writeUInt32LE(hashes?.first ?? 0, HASHES_AT);
     out.writeUInt32LE(hashes?.last ?? 0, HASHES_AT + 4);
-    out.write(entry.name, 80, "latin1");
+    out.write(storedName(entry.name), 80, "latin1");
     entry.shape.forEach((length, i) => out.writeBigUInt64LE(length, 144 + 8 * i));
     return out;
 }
@@ -251,7 +271,8 @@ export class Directory {
         return this;
     }
 
-    private decodeEntry(slot: number, data: Buffer): Entry | undefined {
+    /** Decodes one slot, or returns undefined if it is free. Errors: McompError DATA_LOSS. */
+    decodeEntry(slot: number, data: Buffer): Entry | undefined {
         const id = data.readBigUInt64LE(0), state = data.readUInt32LE(8), flags = data.readUInt32LE(12);
         if (id === 0n && state === State.FREE)
             return undefined;
@@ -261,20 +282,21 @@ export class Directory {
         const hashes = isProtected && first + last > 0 ? {first, last} : undefined;
         const text = (from: number, to: number) => data.toString("latin1", from, to).replace(/\0+$/, "");
         const shape = Array.from({length: Math.min(dimensions, DIMENSIONS_MAX)}, (_, i) => data.readBigUInt64LE(144 + 8 * i));
-        const entry: Entry = {slot, state, id, name: text(80, 144), type: text(at.type, at.type + 24), shape, address: data.readBigUInt64LE(at.address),
+        const stored = text(80, 144), isSuspect = (flags & Flag.SUSPECT) !== 0;
+        const entry: Entry = {slot, state, id, name: shownName(stored), type: text(at.type, at.type + 24), shape, address: data.readBigUInt64LE(at.address),
             length: data.readBigUInt64LE(at.length), alignment: data.readBigUInt64LE(32), createdNs: data.readBigUInt64LE(40),
-            inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0, isProtected, hashes, placeholder};
+            inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0, isProtected, isSuspect, hashes, placeholder};
         const isPlaced = placeholder === undefined ? endOf(entry) <= this.start
             : isProtected && placeholder < this.start && entry.address >= this.size && endOf(entry) <= BigInt(NODES_MAX) * this.segmentSize;
-        if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !isValidName(entry.name) || dimensions > DIMENSIONS_MAX || entry.length === 0n
+        if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !NAME.test(stored) || dimensions > DIMENSIONS_MAX || entry.length === 0n
             || !isPlaced || (hashes && first >= last) || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
             throw fail("DATA_LOSS", `entry ${slot} of the region directory is damaged: a program wrote over it`);
         return entry;
     }
 
-    /** Returns the entry with this name. Errors: McompError NOT_FOUND, which suggests the closest name. */
+    /** Returns the entry with this name, in either spelling. Errors: McompError NOT_FOUND, which suggests the closest name. */
     find(name: string): Entry {
-        const named = this.entries.filter((entry) => entry.state === State.IN_USE), found = named.find((entry) => entry.name === name);
+        const named = this.entries.filter((entry) => entry.state === State.IN_USE), found = named.find((entry) => entry.name === shownName(name));
         if (found)
             return found;
         const [nearest] = named.map((entry) => ({name: entry.name, far: editDistance(name, entry.name)})).sort((a, b) => a.far - b.far);

@@ -2,7 +2,7 @@
 // An open region. Epochs ensure that it accesses its memory only while it still owns it; see base/epochs.ts.
 import {type Context, now} from "../base/context.js";
 import {Epochs} from "../base/epochs.js";
-import {fail, hasStatus, McompError} from "../base/errors.js";
+import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
 import {type Integer, nodeOf, splitRange, toBigInt, toLength, WORD_BYTES} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
@@ -13,7 +13,8 @@ import type {Grid, SwapResult} from "../grid.js";
 import type {CommitOptions} from "../txn/run.js";
 import {Directory, encodeEntry, type Entry, ENTRY_BYTES, EXTENDED_FIELDS, fieldsOf, HEADER_BYTES, PAGE, type RegionInfo, slotAddress} from "./directory.js";
 
-export function infoOf({slot: _slot, state: _state, isProtected: _isProtected, hashes: _hashes, placeholder: _placeholder, ...info}: Entry): RegionInfo {
+export function infoOf(entry: Entry): RegionInfo {
+    const {slot: _slot, state: _state, isProtected: _isProtected, isSuspect: _isSuspect, hashes: _hashes, placeholder: _placeholder, ...info} = entry;
     return withJSON(info);
 }
 
@@ -215,8 +216,9 @@ export class Region {
         nodes.forEach((node, i) => this.epochs.set(node, fresh[i]!));
     }
 
+    /** Returns the error for a region that is no longer in the directory. Throws PERMISSION_DENIED if the user has lost the right to its name. */
     private async droppedError(options: CallOptions): Promise<McompError> {
-        const {name} = this.info, isReplaced = (await this.grid.regions(options)).some((other) => other.name === name);
+        const {name} = this.info, isReplaced = await this.grid.region(name, options).catch(ignoreStatus("NOT_FOUND"));
         return fail("NOT_FOUND", `region ${name} was dropped, or an older snapshot was restored`
             + (isReplaced ? "; there is another region of that name: open it" : ""));
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Creates, finds, grows and drops regions. The directory is accessed with ordinary reads and transactions.
+// Creates, finds, grows and drops regions. The directory is accessed with ordinary reads and transactions, unless its node makes the change
+// (see service.ts).
 import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
@@ -7,8 +8,9 @@ import type {CallOptions} from "../conn/call.js";
 import type {Grid} from "../grid.js";
 import {firstPartOf, owningDictionary} from "../structures/parts.js";
 import {arrayBytes, canonicalType, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, hasEntry, HEADER_BYTES, ID_BYTES, isPlaceholder,
-    isValidName, PAGE, PLACEHOLDER, PLACEHOLDER_BYTES, type RegionInfo, type Span, State} from "./directory.js";
+    PAGE, PLACEHOLDER, PLACEHOLDER_BYTES, type RegionInfo, shownName, type Span, State, validateName} from "./directory.js";
 import {infoOf, Region} from "./region.js";
+import {type Created, type CreateFields, type RegionService, uniqueCreationTime} from "./service.js";
 
 /** A region to be created by {@link Grid.createRegion}. */
 export interface NewRegion {
@@ -31,6 +33,7 @@ export interface NewRegion {
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
+const CREATE_ATTEMPTS = 3; // limits how often a client tries to create a name that is taken, but that it then cannot find
 const MAP_CHUNKS = 1024n; // chunks in one request for a node's map of written pages
 
 function least(...values: bigint[]): bigint {
@@ -42,10 +45,8 @@ function isInUse({state}: Entry): boolean {
 }
 
 /** Validates the options of a new region, and returns its directory entry without slot and id. */
-function buildEntry(grid: Grid, name: string, {length, type: typeName = "", shape = [], alignment, node, at}: NewRegion): Entry {
-    if (!isValidName(name))
-        throw fail("INVALID_ARGUMENT", `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning `
-            + "with a letter");
+function buildEntry(grid: Grid, name: string, {length, type: typeName = "", shape = [], alignment, node, at}: NewRegion, createdNs: bigint): Entry {
+    validateName(name);
     const type = canonicalType(typeName);
     const sizes = shape.map((item) => toBigInt(item, "shape")), isArray = type !== "" || sizes.length > 0, shapeBytes = isArray ? arrayBytes(type, sizes) : 0n;
     const bytes = length === undefined ? shapeBytes : toBigInt(length, "length"), address = at === undefined ? 0n : toBigInt(at, "at");
@@ -59,14 +60,15 @@ function buildEntry(grid: Grid, name: string, {length, type: typeName = "", shap
     if (node !== undefined && (!Number.isInteger(node) || node < 0
         || (at !== undefined && (address / k !== BigInt(node) || (address + bytes - 1n) / k !== BigInt(node)))))
         throw fail("INVALID_ARGUMENT", `there is no node ${node}, or the bytes do not all lie there`);
-    return {slot: 0, state: State.IN_USE, id: 0n, name, address, length: bytes, type, shape: sizes, alignment: unit, createdNs: BigInt(Date.now()) * 1000000n,
-        inPlace: at !== undefined, oneNode: node !== undefined};
+    return {slot: 0, state: State.IN_USE, id: 0n, name: shownName(name), address, length: bytes, type, shape: sizes, alignment: unit,
+        createdNs, inPlace: at !== undefined, oneNode: node !== undefined};
 }
 
 /** Operations on a grid's region directory. `options` applies to each underlying call. */
 export class Regions {
     /** `defaultMs` is the timeout of calls whose options have none. */
-    constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly options: CallOptions) {}
+    constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly options: CallOptions,
+        private readonly service: RegionService) {}
 
     open(entry: Entry): Region {
         return new Region(this.grid, this.context, this.defaultMs, entry);
@@ -137,17 +139,76 @@ export class Regions {
     }
 
     async find(name: string): Promise<Region> {
-        return this.open((await this.load()).find(name));
+        return this.open((await this.findEntry(name)).entry);
     }
 
-    /** Creates a region. Errors: NOT_FOUND if `parent` is given and has changed. */
-    async create(name: string, spec: NewRegion, parent?: Entry): Promise<Region> {
-        const {grid} = this, entry = buildEntry(grid, name, spec), {node = 0} = spec;
+    /** Returns the directory and a region's entry. Errors: PERMISSION_DENIED for a name that the user may not see; otherwise NOT_FOUND. */
+    private async findEntry(name: string): Promise<{directory: Directory; entry: Entry}> {
+        try {
+            const directory = await this.load();
+            return {directory, entry: directory.find(name)};
+        } catch (error) {
+            if (hasStatus(error, "NOT_FOUND"))
+                await this.service.checkName(name);
+            throw error;
+        }
+    }
+
+    /** Returns a region's entry, or undefined if the user sees none of this name. */
+    async lookUp(name: string): Promise<Entry | undefined> {
+        return (await this.entries()).find((entry) => entry.name === shownName(name));
+    }
+
+    private newEntry(name: string, spec: NewRegion): Entry {
+        return buildEntry(this.grid, name, spec, this.service.isAvailable ? uniqueCreationTime() : BigInt(Date.now()) * 1000000n);
+    }
+
+    async create(name: string, spec: NewRegion): Promise<Region> {
+        const {grid} = this, entry = this.newEntry(name, spec), {node = 0} = spec;
         if (node >= grid.config.nodes.length || entry.address >= grid.size)
             await grid.refreshNodes(this.options);
         if (node >= grid.totalNodes)
             throw fail("INVALID_ARGUMENT", `there is no node ${node}: the grid has ${grid.totalNodes}`);
-        return this.insert(entry, spec, parent);
+        if (!this.service.isAvailable)
+            return this.insert(entry, spec);
+        const {length, inPlace, address, type, shape, createdNs} = entry, {orOpen = false} = spec;
+        const fields = {length, inPlace, address, type, shape: [...shape], createdNs, alignment: spec.alignment === undefined ? 0n : entry.alignment,
+            nodePlusOne: entry.oneNode ? node + 1 : 0};
+        const existing = orOpen ? await this.lookUp(name) : undefined; // a user who may only read the region can open it too
+        const found = existing ?? (await this.requestRegion(name, fields, orOpen))?.entry;
+        return found ? this.openExisting(found, entry, spec) : this.insert(entry, spec);
+    }
+
+    /** Asks the directory's node to create a region. With `orOpen`, returns the existing entry if the name is taken. Returns undefined if the client must
+     *  create the region itself. */
+    async requestRegion(name: string, fields: CreateFields, orOpen: boolean): Promise<Created | undefined> {
+        for (let attempt = 1; ; attempt++) {
+            try {
+                const created = await this.service.create(name, fields);
+                if (created && endOf(created.entry) > this.grid.totalSize)
+                    await this.grid.refreshNodes(this.options);
+                return created;
+            } catch (error) {
+                if (!orOpen || !hasStatus(error, "ALREADY_EXISTS") || attempt === CREATE_ATTEMPTS)
+                    throw error;
+            }
+            const entry = await this.lookUp(name);
+            if (entry)
+                return {entry};
+        }
+    }
+
+    /** Opens the region that has the name of a new entry, if a server has created it for this entry, or if `spec` allows that. Errors: ALREADY_EXISTS. */
+    private openExisting(existing: Entry, entry: Entry, spec: NewRegion): Region {
+        const isOurs = this.service.isAvailable && existing.createdNs === entry.createdNs;
+        if (isOurs || (spec.orOpen && existing.length === entry.length && existing.type === entry.type && existing.shape.join() === entry.shape.join()))
+            return this.open(existing);
+        throw fail("ALREADY_EXISTS", `region ${entry.name} exists already, with ${existing.length} bytes`);
+    }
+
+    /** Creates a structure's region by changing the directory. Errors: NOT_FOUND if `parent` is given and has changed. */
+    async insertPart(name: string, spec: NewRegion, parent: Entry | undefined): Promise<Region> {
+        return this.insert(this.newEntry(name, spec), spec, parent);
     }
 
     /** Finds a slot and an address for a new entry, and stores it. */
@@ -157,11 +218,8 @@ export class Regions {
             if (parent && !hasEntry(directory.entries, parent))
                 throw fail("NOT_FOUND", `region ${parent.name} was dropped`);
             const existing = directory.entries.find((item) => isInUse(item) && item.name === entry.name);
-            if (existing) {
-                if (spec.orOpen && existing.length === entry.length && existing.type === entry.type && existing.shape.join() === entry.shape.join())
-                    return this.open(existing);
-                throw fail("ALREADY_EXISTS", `region ${entry.name} exists already, with ${existing.length} bytes`);
-            }
+            if (existing)
+                return this.openExisting(existing, entry, spec);
             const slot = directory.findFreeSlot(), address = slot === undefined ? undefined : this.chooseAddress(directory, entry, spec.node, used);
             if (slot === undefined || address === undefined) {
                 if (directory.entries.some((item) => item.state === State.DROPPED))
@@ -197,7 +255,7 @@ export class Regions {
             throw fail("FAILED_PRECONDITION", `regions on added nodes need the name ${PLACEHOLDER}, and a program has taken it: drop that region`);
         if (!found) {
             const spec = {length: PLACEHOLDER_BYTES, node: this.grid.config.nodes.length - 1};
-            await this.insert({...buildEntry(this.grid, PLACEHOLDER, spec), isProtected: true}, spec).catch(ignoreStatus("ALREADY_EXISTS"));
+            await this.insert({...this.newEntry(PLACEHOLDER, spec), isProtected: true}, spec).catch(ignoreStatus("ALREADY_EXISTS"));
         }
         return found?.address;
     }
@@ -224,12 +282,17 @@ export class Regions {
     /** Extends a region in place. */
     async grow(name: string, length: bigint): Promise<Region> {
         for (;;) {
-            const directory = await this.load(), entry = directory.find(name), {shape, address} = entry;
+            const {directory, entry} = await this.findEntry(name), {shape, address} = entry;
             const row = entry.type ? (shape.length > 0 ? entry.length / shape[0]! : 0n) : 1n;
             if (length < entry.length || row === 0n || length % row !== 0n)
                 throw fail("INVALID_ARGUMENT", `region ${name} has ${entry.length} bytes and cannot have ${length}: only more, in whole rows`);
             if (length === entry.length)
                 return this.open(entry);
+            const isGrown = await this.service.grow(entry, length).catch(ignoreStatus("NOT_FOUND"));
+            if (isGrown === undefined) // the region has been moved or dropped since the directory was read
+                continue;
+            if (isGrown)
+                return this.find(name);
             if (isPlaceholder(entry))
                 throw fail("FAILED_PRECONDITION", `region ${name} stands for the regions on added nodes, and cannot grow`);
             if (address >= directory.size && address + length > directory.limitAt(address))
@@ -258,12 +321,14 @@ export class Regions {
     /** Drops a region. For a multi-node dictionary, also drops its other parts. */
     async drop(name: string): Promise<void> {
         for (;;) {
-            const directory = await this.load(), entry = directory.find(name), first = owningDictionary(entry), inUse = directory.entries.filter(isInUse);
+            const {directory, entry} = await this.findEntry(name), first = owningDictionary(entry), inUse = directory.entries.filter(isInUse);
+            const dropped = [entry, ...inUse.filter((item) => owningDictionary(item) === entry.name)];
+            if (await this.service.drop(entry, dropped.reduce((sum, {length}) => sum + length, 0n)))
+                return;
             if (first && inUse.some((item) => item.name === first))
                 throw fail("FAILED_PRECONDITION", `region ${name} is a part of the dictionary in ${first}: drop that`);
             if (isPlaceholder(entry) && directory.entries.some((item) => item.placeholder !== undefined))
                 throw fail("FAILED_PRECONDITION", `region ${name} stands for the regions on added nodes: drop those first`);
-            const dropped = [entry, ...inUse.filter((item) => owningDictionary(item) === name)];
             if (!await this.store(directory, ...dropped.map((item) => ({...item, state: item.inPlace ? State.FREE : State.DROPPED}))))
                 continue;
             for (const {inPlace, address, length, id} of dropped) {

@@ -5,13 +5,11 @@ import type {Context} from "../base/context.js";
 import {hasStatus, McompError} from "../base/errors.js";
 import {nodeOf} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
-import {type OpenPartResult, OpenPartSchema, type Response} from "../gen/mcomp_pb.js";
+import {type OpenPartResult, OpenPartSchema} from "../gen/mcomp_pb.js";
 import type {Grid} from "../grid.js";
 import type {Entry} from "../regions/directory.js";
 import type {Regions} from "../regions/regions.js";
-import type {Op} from "../wire/frame.js";
-
-export type ResultKind = NonNullable<Response["result"]["case"]>;
+import type {Op, ResultKind} from "../wire/frame.js";
 
 /** The fields of an OpenPart request. */
 export type OpenFields = Exclude<MessageInitShape<typeof OpenPartSchema>, {$typeName: string}>;

@@ -6,7 +6,7 @@ import {fail, hasStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import type {OpenPartResult} from "../gen/mcomp_pb.js";
-import {hasEntry} from "../regions/directory.js";
+import {hasEntry, shownName} from "../regions/directory.js";
 import type {GridAccess, StructureSpec} from "./access.js";
 import {waitUntilSettled} from "./long_poll.js";
 import {type Opened, Opener, type PartLocation} from "./opener.js";
@@ -27,7 +27,7 @@ export abstract class BackingRegions {
         const length = size === undefined ? undefined : toBigInt(size, "size");
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
-        this.spec = {name, region, length, options};
+        this.spec = {name, region: shownName(region), length, options};
     }
 
     /** Tells another handle of the same grid about the added nodes on which the parts may be. */

@@ -5,7 +5,7 @@ import {crc32} from "../base/crc32.js";
 import {fail} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
 import {DictClearSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
-import type {HashRange} from "../regions/directory.js";
+import {type HashRange, storedName} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
 import {equalRange, PARTS_MAX} from "./parts.js";
@@ -20,8 +20,8 @@ function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): nu
     if (nodes !== "all" && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= Math.min(all, PARTS_MAX)))
         throw fail("INVALID_ARGUMENT", `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`);
     const count = nodes === "all" ? Math.min(all, PARTS_MAX) : nodes;
-    if (count > 1 && name.length > NAME_MAX)
-        throw fail("INVALID_ARGUMENT", `the name of a dictionary on several nodes has up to ${NAME_MAX} characters`);
+    if (count > 1 && storedName(name).length > NAME_MAX)
+        throw fail("INVALID_ARGUMENT", `the name of a dictionary on several nodes has up to ${NAME_MAX} characters; a colon counts as two`);
     return count;
 }
 

@@ -163,10 +163,16 @@ export class Opener {
                     + "or drop it");
             return found;
         } catch (error) {
-            if (!(["NOT_FOUND", "OUT_OF_RANGE", "DATA_LOSS"] as const).some((status) => hasStatus(error, status)))
+            // rights by name follow a region that moves
+            if (!(["NOT_FOUND", "OUT_OF_RANGE", "DATA_LOSS", "PERMISSION_DENIED"] as const).some((status) => hasStatus(error, status)))
                 throw error;
             const now = await this.access.regions(this.options).entries();
-            throw hasEntry(now, entry) && hasEntry(now, this.first) ? error : new Moved();
+            if (!hasEntry(now, entry) || !hasEntry(now, this.first))
+                throw new Moved();
+            if (entry.isSuspect && hasStatus(error, "PERMISSION_DENIED"))
+                throw fail("PERMISSION_DENIED", `region ${entry.name} is suspect, because a recovery could not verify whose data it holds: an administrator `
+                    + `must drop it, or run 'mcomp region trust ${entry.name}'`);
+            throw error;
         }
     }
 }

@@ -5,8 +5,9 @@ import {hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {MigrationMode} from "../gen/mcomp_pb.js";
-import {type Entry, hasEntry} from "../regions/directory.js";
+import {type Entry, hasEntry, storedName, validateName} from "../regions/directory.js";
 import type {Region} from "../regions/region.js";
+import {type Created, keyOfEntry, uniqueCreationTime} from "../regions/service.js";
 import {type GridAccess, requestOpen, sendOpen, type StructureSpec} from "./access.js";
 import {regionOfPart} from "./parts.js";
 
@@ -28,14 +29,29 @@ function doubleUntil(start: bigint, least: bigint): bigint {
     return start < least ? doubleUntil(start * 2n, least) : start;
 }
 
+function atLeastMin(bytes: bigint): bigint {
+    return bytes < LENGTH_MIN ? LENGTH_MIN : bytes;
+}
+
+/** Returns the length of each part, or undefined if the structure has the default size. */
+function givenLength({length, options: {dict}}: StructureSpec): bigint | undefined {
+    const parts = BigInt(dict?.parts ?? 1);
+    return length === undefined || parts === 1n ? length : atLeastMin(roundUp(length / parts, BLOCK_BYTES));
+}
+
+/** Returns true if a new part can start small and grow by migration. Caches and logs never grow by themselves. */
+function mayStartSmall({length, options: {dict, log}}: StructureSpec): boolean {
+    return length === undefined && !log && !dict?.cache;
+}
+
 /** Returns the ways to place a new part on a node, the best first. */
-function listChoices({length: given, options: {dict, jobs, log}}: StructureSpec, freeBytes: bigint, migrates: boolean): Choice[] {
-    const parts = BigInt(dict?.parts ?? 1), atLeastMin = (bytes: bigint) => (bytes < LENGTH_MIN ? LENGTH_MIN : bytes);
+function listChoices(spec: StructureSpec, freeBytes: bigint, migrates: boolean): Choice[] {
+    const given = givenLength(spec);
     if (given !== undefined)
-        return [{length: parts === 1n ? given : atLeastMin(roundUp(given / parts, BLOCK_BYTES)), alignment: BLOCK_BYTES}];
+        return [{length: given, alignment: BLOCK_BYTES}];
     const share = freeBytes / FREE_DIVISOR / BLOCK_BYTES * BLOCK_BYTES, length = share > LENGTH_MAX ? LENGTH_MAX : atLeastMin(share);
-    if (migrates && !log && !dict?.cache) {
-        const tableBytes = doubleUntil(SLOTS_MIN, length / BYTES_PER_SLOT) * (jobs ? QUEUE_SLOT_BYTES : DICT_SLOT_BYTES);
+    if (migrates && mayStartSmall(spec)) {
+        const tableBytes = doubleUntil(SLOTS_MIN, length / BYTES_PER_SLOT) * (spec.options.jobs ? QUEUE_SLOT_BYTES : DICT_SLOT_BYTES);
         return [{length: roundUp(HEADER_BYTES + tableBytes, BLOCK_BYTES) + LENGTH_MIN, alignment: BLOCK_BYTES, expectedBytes: length}];
     }
     // all clients use the same alignment, which leaves each region space to grow
@@ -52,11 +68,23 @@ async function checkSupport(access: GridAccess, node: number, options: CallOptio
     } // any other error shows that the node understands the request
 }
 
-/** Creates the region of a part, or finds the one that another client created first. The name is hashed, as in all clients, to spread structures over the
- *  nodes. If that node is full, the next one is tried. Errors: NOT_FOUND if `parent`, the first part, has changed. */
-export async function createRegion(access: GridAccess, spec: StructureSpec, part: number, parent: Entry | undefined, options: CallOptions)
-    : Promise<{entry: Entry; expectedBytes?: bigint | undefined}> {
-    const {grid, context} = access, regions = access.regions(options), name = regionOfPart(spec.region, part), start = crc32(Buffer.from(spec.name)) + part;
+/** Creates the region of a part, or finds the one that another client created first. Errors: NOT_FOUND if `parent`, the first part, has changed. */
+export async function createRegion(access: GridAccess, spec: StructureSpec, part: number, parent: Entry | undefined, options: CallOptions): Promise<Created> {
+    const name = regionOfPart(spec.region, part);
+    validateName(name);
+    const fields = {structure: true, length: givenLength(spec) ?? 0n, mayStartSmall: mayStartSmall(spec), createdNs: uniqueCreationTime(),
+        ...parent && {firstPart: keyOfEntry(parent)}};
+    const created = await access.regions(options).requestRegion(name, fields, true).catch((cause: unknown) => {
+        throw parent && hasStatus(cause, "ABORTED") ? new McompError({status: "NOT_FOUND", cause, text: cause.message}) : cause;
+    });
+    return created ?? placeRegion(access, spec, part, parent, options);
+}
+
+/** Like createRegion(), but the client chooses the place. The name is hashed, as in all clients, to spread structures over the nodes. If that node is full,
+ *  the next one is tried. */
+async function placeRegion(access: GridAccess, spec: StructureSpec, part: number, parent: Entry | undefined, options: CallOptions): Promise<Created> {
+    const {grid, context} = access, regions = access.regions(options), name = regionOfPart(spec.region, part);
+    const start = crc32(Buffer.from(storedName(spec.name))) + part;
     const initial = grid.config.nodes.length; // added nodes come last, since older clients cannot use them
     let noSpace: unknown;
     for (let attempt = 0; attempt < grid.totalNodes || attempt < await grid.refreshNodes(options); attempt++) {
@@ -65,7 +93,7 @@ export async function createRegion(access: GridAccess, spec: StructureSpec, part
         const migrates = (context.conn(node).hello?.migration ?? MigrationMode.OFF) >= MigrationMode.COMPATIBLE;
         for (const {length, alignment, expectedBytes} of listChoices(spec, directory.freeBytes(BigInt(node) * context.segmentSize), migrates)) {
             try {
-                return {entry: (await regions.create(name, {length, alignment, node}, parent)).entry, expectedBytes};
+                return {entry: (await regions.insertPart(name, {length, alignment, node}, parent)).entry, expectedBytes};
             } catch (error) {
                 if (hasStatus(error, "ALREADY_EXISTS"))
                     return {entry: (await regions.find(name)).entry};
@@ -97,8 +125,13 @@ export async function growRegion(access: GridAccess, name: string, length: bigin
             if (!hasStatus(error, "RESOURCE_EXHAUSTED"))
                 throw error;
             const {entry} = await regions.find(name);
-            if (entry.length < length && await regions.holdsStructure(entry))
-                await requestMigration(access, entry, length, options);
+            try {
+                if (entry.length < length && await regions.holdsStructure(entry))
+                    await requestMigration(access, entry, length, options);
+            } catch (cause) { // rights by name follow a region that moves
+                if (!hasStatus(cause, "PERMISSION_DENIED") || hasEntry(await regions.entries(), entry))
+                    throw cause;
+            }
             const region = await regions.find(name), hasChanged = !hasEntry([region.entry], entry);
             if (region.entry.length >= length || (once && hasChanged))
                 return region;

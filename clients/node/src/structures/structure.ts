@@ -8,9 +8,8 @@ import type {CallOptions} from "../conn/call.js";
 import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
-import type {Op} from "../wire/frame.js";
+import type {Op, ResultKind} from "../wire/frame.js";
 import type {TxnId} from "../wire/packer.js";
-import type {ResultKind} from "./access.js";
 import {BackingRegions} from "./backing_regions.js";
 import type {PartLocation} from "./opener.js";
 

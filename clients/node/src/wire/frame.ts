@@ -10,6 +10,8 @@ import {decodeDictResponse, encodeGet, encodePut} from "./steps.js";
 
 /** What a request asks for. */
 export type Op = MessageInitShape<typeof RequestSchema>["op"];
+export type ResultKind = NonNullable<Response["result"]["case"]>;
+export type ResultOf<Kind extends ResultKind> = Extract<Response["result"], {case: Kind}>["value"];
 
 /** A message may be so much longer than the data in it. */
 export const FRAME_OVERHEAD = 65536;
