@@ -538,7 +538,7 @@ static struct config_range find_run(const struct config_ranges *ranges, uint64_t
     return (struct config_range){inside ? UINT64_MAX : from, UINT64_MAX};
 }
 
-bool rights_find_difference(struct config_range source, struct config_range target, struct config_range *difference)
+bool rights_find_difference(const char *region_name, struct config_range source, struct config_range target, struct config_range *difference)
 {
     *difference = (struct config_range){UINT64_MAX, UINT64_MAX};
     pthread_mutex_lock(&rules.lock);
@@ -546,6 +546,8 @@ bool rights_find_difference(struct config_range source, struct config_range targ
         const struct config_user *user = &rules.config->user[i / 2];
         const struct config_ranges *ranges = i % 2 ? &user->write : &user->read;
         bool has_source = ranges->count > 0 && find_run(ranges, source.from, false).from >= source.to;
+        if (has_source && (patterns_match(&user->names, region_name) || (ranges == &user->read && patterns_match(&user->read_names, region_name))))
+            continue;
         const struct config_range run = ranges->count > 0 ? find_run(ranges, target.from, !has_source) : *difference;
         if (run.from < difference->from)
             *difference = run;

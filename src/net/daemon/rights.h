@@ -135,8 +135,8 @@ MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights,
 
 /** Finds addresses in `target` where a structure from `source` would get other rights: a user who may read or write all of `source` lacks that right, or
  *  another user has it. Returns false if there are none. Otherwise sets *difference to the first such range, which may extend past the end of `target`.
- *  Thread-safe. */
-bool rights_find_difference(struct config_range source, struct config_range target, struct config_range *difference);
+ *  A user whose patterns match `region_name` keeps that right anywhere, so the structure may leave that user's ranges. Thread-safe. */
+bool rights_find_difference(const char *region_name, struct config_range source, struct config_range target, struct config_range *difference);
 
 /** CRC-32C of the settings in effect, as `mcomp config check` prints them. */
 uint32_t rights_config_hash(const struct config *config);

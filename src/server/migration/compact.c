@@ -5,6 +5,7 @@
 #include <semaphore.h>
 #include <stdlib.h>
 
+#include "net/daemon/rights.h"
 #include "server/journal/writer.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/workers.h"
@@ -104,7 +105,8 @@ static void run_slice(struct task *task, const struct executor *executor)
     const struct node *node = executor->node;
     uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
     bool is_same_memory = ticket && migration_restore_id(node) == slice->compactor->restore_id; /* A restore brings back keys in the finished blocks. */
-    slice->outcome = is_same_memory ? compact_blocks(slice, executor) : SEGMENT_UNDONE;
+    /* The epoch is compared inside the gate, where a change of owner waits for the slice. */
+    slice->outcome = !is_same_memory ? SEGMENT_UNDONE : compact_needs_check(node, slice->compactor) ? SEGMENT_DONE : compact_blocks(slice, executor);
     if (ticket)
         restore_gate_leave(node->gate, executor->writer, ticket);
     sem_post(&slice->done);
@@ -128,6 +130,7 @@ static bool find_part(const struct node *node, struct compactor *compactor)
 {
     compactor->restore_id = migration_restore_id(node);
     compactor->block = 0;
+    compactor->region_epoch = 0;
     while (compactor->index < STRUCTURES_MAX)
         if (structure_table_get(node->structures, compactor->index++, &compactor->part) && needs_compaction(node, &compactor->part))
             return true;
@@ -135,11 +138,32 @@ static bool find_part(const struct node *node, struct compactor *compactor)
     return false;
 }
 
+bool compact_select_part(const struct node *node, struct compactor *compactor)
+{
+    return !restore_gate_is_closed(node->gate) && !journal_writer_refuses_changes(node->journal) && (compactor->part.id || find_part(node, compactor));
+}
+
+bool compact_needs_check(const struct node *node, const struct compactor *compactor)
+{
+    return rights_use_patterns() && compactor->region_epoch != segment_region_epoch(node->segment);
+}
+
+bool compact_check_entry(const struct migration_context *context, struct compactor *compactor, uint64_t region_epoch)
+{
+    struct structure_record *part = &compactor->part;
+    uint64_t address = context->node->base + part->offset;
+    const struct region_entry *entry = region_find_overlap(&context->directory, address, address + 1, NULL);
+    if (entry && entry->state == REGION_IN_USE && !entry->is_suspect && entry->info.address == address && entry->info.bytes >= part->length) {
+        compactor->region_epoch = region_epoch;
+        return true;
+    }
+    structure_table_forget(context->node->structures, part->id, part->offset); /* The next request registers a real part again. */
+    part->id = 0;
+    return false;
+}
+
 bool compact_slice(struct migration_context *context, struct compactor *compactor)
 {
-    const struct node *node = context->node;
-    if (restore_gate_is_closed(node->gate) || journal_writer_refuses_changes(node->journal) || (!compactor->part.id && !find_part(node, compactor)))
-        return false;
     struct slice *slice = malloc(sizeof *slice);
     if (!slice)
         return false;

@@ -17,6 +17,7 @@
 #include "core/structures/dict_layout.h"
 #include "server/migration/copy.h"
 #include "server/migration/peers.h"
+#include "server/migration/quotas.h"
 #include "server/migration/shared.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
@@ -89,11 +90,20 @@ static enum mcomp_status check_leftover(struct migration_context *context, const
     return MCOMP_OK;
 }
 
+/** Returns true if the region is what this thread's last move has left. Its header then proves nothing: the part's users can write there until it is dropped,
+ *  and a forged one must not stop the node's migrations. */
+static bool is_vacated(const struct migration_context *context, const struct region_entry *entry)
+{
+    const struct vacated_region *vacated = &context->vacated;
+    return vacated->created_ns && entry->info.created_ns == vacated->created_ns && entry->info.address == vacated->address &&
+           !restore_gate_is_closed(context->node->gate) && migration_restore_id(context->node) == vacated->restore_id;
+}
+
 /** Marks the region as dropped. That needs its node only if a cutover may have made it a part. */
 static enum mcomp_status drop_leftover(struct migration_context *context, const struct region_entry *entry)
 {
     bool is_unused = context->unused_target_ns && entry->info.created_ns == context->unused_target_ns;
-    enum mcomp_status status = is_unused ? MCOMP_OK : check_leftover(context, entry);
+    enum mcomp_status status = is_unused || is_vacated(context, entry) ? MCOMP_OK : check_leftover(context, entry);
     if (status != MCOMP_OK)
         return status;
     /* The entry is compared, because a late cutover may still turn the region into a part. */
@@ -227,7 +237,7 @@ static void lengthen_seal(struct migration *migration)
 static const struct region_entry *find_unchanged(const struct region_directory *directory, const struct region_entry *before)
 {
     const struct region_entry *now = region_find(directory, before->info.name);
-    return now && region_is_same(&now->info, &before->info) && now->info.bytes == before->info.bytes ? now : NULL;
+    return now && region_is_same(&now->info, &before->info) && now->info.bytes == before->info.bytes && now->is_suspect == before->is_suspect ? now : NULL;
 }
 
 /** Gives `entry` the range of `other`. */
@@ -254,6 +264,8 @@ static enum mcomp_status plan_cutover(struct migration *migration)
         return migration_fail(context, MCOMP_ABORTED, "it or its target was dropped or changed during its migration");
     if (!migration_keeps_rights(migration->part, plan->address, plan->bytes))
         return migration_fail(context, MCOMP_ABORTED, "the users' rights changed during its migration");
+    if (migration_check_quota(context, migration->part, migration_get_cost(migration->part, plan->bytes, plan->is_split)) != MCOMP_OK)
+        return migration_fail(context, MCOMP_ABORTED, "a quota was used up or lowered during its migration");
     cutover->directory = &context->directory;
     cutover->source = cutover->entry[0] = *source;
     cutover->target = cutover->entry[1] = *target;
@@ -293,6 +305,8 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
     context->unused_target_ns = 0;
     enum mcomp_status status = update_commit(&update);
     migration->is_done = status == MCOMP_OK;
+    if (migration->is_done && !migration->plan->is_split)
+        context->vacated = (struct vacated_region){cutover->target.info.created_ns, source, migration->restore_id};
     *again = update.failed_compares == directory_compare;
     if (update.failed_compares & target_compare)
         return migration_fail(context, MCOMP_ABORTED, "its target was dropped or restored");

@@ -31,6 +31,11 @@ struct migration_context {
         uint64_t retry_ns, pause_ns;   /* the node counts as down until retry_ns; pause_ns is 0 if it responded last time */
     } silence[GRID_NODES_MAX];
     uint64_t unused_target_ns;         /* creation time of this thread's last target, or 0 once a cutover to it was attempted */
+    struct vacated_region {
+        uint64_t created_ns, address;  /* the entry of "migration/I" after this thread's last completed move; created_ns is 0 if there was none */
+        uint64_t restore_id;           /* migration_restore_id() at that time */
+    } vacated;
+    bool ignores_quotas;               /* the current demand is an administrator's request */
     bool needs_clean_up;               /* the region "migration/I" may exist */
     bool has_raw_data;                 /* set when a node was rejected as a target because of data outside regions */
     bool has_other_rights;             /* set when free memory was rejected as a target because of users' rights */
@@ -84,13 +89,13 @@ MUST_CHECK enum mcomp_status migration_clean_up(struct migration_context *contex
 /** Like region_find_used(), for a range within one node. Faster if that is this node. */
 MUST_CHECK enum mcomp_status migration_find_used(struct migration_context *context, uint64_t from, uint64_t to, uint64_t *at);
 
-/** Returns true if every user has the same rights to this range as to the part. */
+/** Returns true if the part would have the same users, with the same rights, in this range. */
 bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes);
 
 /** Returns a number that changes when this node is restored. */
 uint64_t migration_restore_id(const struct node *node);
 
-/** Reads the header of the part in a region. Errors: NOT_FOUND if the region is not a structure on this node. */
+/** Reads the header of the part in a region. Errors: NOT_FOUND if the region is not a structure on this node; FAILED_PRECONDITION if it is suspect. */
 MUST_CHECK enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry, struct migration_part *part);
 
 /** Finds the lowest gap of `bytes` on a node in context->directory that the part may move to, and sets plan->address and plan->bytes. Every user has the
@@ -99,12 +104,13 @@ MUST_CHECK enum mcomp_status migration_find_target(struct migration_context *con
                                                    struct migration_plan *plan);
 
 /** Lengthens the part in place, by as much as possible up to a length of `max_bytes`. Errors: RESOURCE_EXHAUSTED if it cannot get `min_bytes`; ABORTED if
- *  the directory has changed. */
+ *  the directory has changed, or if a quota does not allow the new length. */
 MUST_CHECK enum mcomp_status migration_extend(struct migration_context *context, const struct migration_part *part, uint64_t min_bytes, uint64_t max_bytes);
 
 /** Runs a migration to its end. Afterwards no request on this node still uses the source's earlier header, and context->directory is out of date.
  *  The old region, or after a failure the target, stays until migration_clean_up().
- *  Errors: ABORTED if the part or the directory changed in a way that needs a new plan; FAILED_PRECONDITION if a server is too old; those of the client. */
+ *  Errors: ABORTED if the part, the directory or a quota changed in a way that needs a new plan; FAILED_PRECONDITION if a server is too old; those of the
+ *  client. */
 MUST_CHECK enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part, const struct migration_plan *plan);
 
 #endif

@@ -12,6 +12,7 @@
 #include "core/structures/dict_long.h"
 #include "mcomp_dict.h"
 #include "server/migration/peers.h"
+#include "server/migration/quotas.h"
 #include "server/migration/split.h"
 #include "server/migration/update.h"
 
@@ -27,6 +28,8 @@ struct growth {
     bool tolerates_raw_data;     /* as in struct migration_plan */
     uint64_t allowance;          /* bytes that the structure may gain, or UINT64_MAX if it may use its reserve (core/regions/reserve.h) */
     bool has_met_reserve;        /* the allowance has ruled out a step */
+    uint64_t quota_bytes;        /* bytes that the quotas let the structure gain */
+    bool has_met_quota;          /* they have ruled out a step */
 };
 
 /** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
@@ -41,7 +44,8 @@ static uint32_t count_usable_nodes(const struct growth *growth)
 static bool check_allowance(struct growth *growth, uint64_t more_bytes)
 {
     growth->has_met_reserve |= more_bytes > growth->allowance;
-    return more_bytes <= growth->allowance;
+    growth->has_met_quota |= more_bytes > growth->quota_bytes;
+    return more_bytes <= growth->allowance && more_bytes <= growth->quota_bytes;
 }
 
 /** Returns true if the search goes on after this result. Remembers what prevented the use of a gap. */
@@ -60,8 +64,9 @@ static enum mcomp_status extend(struct growth *growth, uint64_t min_bytes, uint6
     const struct mcomp_region_info *info = &growth->part->entry.info;
     if (!check_allowance(growth, min_bytes - info->bytes))
         return MCOMP_RESOURCE_EXHAUSTED;
-    if (max_bytes - info->bytes > growth->allowance)
-        max_bytes = info->bytes + growth->allowance / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    uint64_t limit = growth->allowance < growth->quota_bytes ? growth->allowance : growth->quota_bytes;
+    if (max_bytes - info->bytes > limit)
+        max_bytes = info->bytes + limit / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
     enum mcomp_status status = migration_extend(growth->context, growth->part, min_bytes, max_bytes);
     char keys[128];
     snprintf(keys, sizeof keys, "region=%s", info->name);
@@ -134,15 +139,18 @@ static uint64_t longer_by(uint64_t bytes, uint32_t divisor)
     return (bytes + bytes / divisor + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
-/** Doubles the part. Settles for less if free memory is scarce, or if doubling is impossible and a step is waiting. */
+/** Doubles the part. Settles for less if free memory or quota is scarce, or if doubling is impossible and a step is waiting. */
 static enum mcomp_status grow(struct growth *growth, bool is_full)
 {
     uint64_t bytes = growth->part->entry.info.bytes;
-    bool is_scarce = bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry, count_usable_nodes(growth)) / 2;
+    bool is_near_quota = bytes > growth->quota_bytes / 2;
+    bool is_scarce = is_near_quota || bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry, count_usable_nodes(growth)) / 2;
     if (is_scarce && !is_full && !split_is_well_filled(growth->context, growth->part))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
-    if (is_scarce && !dict_table_is_too_small(&growth->part->dict, longer_by(bytes, 1)))
+    if (is_near_quota) /* The temporary copy costs no quota, so a move need not double the part either. */
+        status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 2));
+    else if (is_scarce && !dict_table_is_too_small(&growth->part->dict, longer_by(bytes, 1)))
         status = extend(growth, longer_by(bytes, 2), longer_by(bytes, 2));
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
@@ -169,10 +177,11 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
 {
     struct migration_context *context = growth->context;
     const struct region_directory *directory = &context->directory;
+    uint64_t quota_bytes = migration_get_free_quota(context, growth->part).bytes;
     bool is_other_node_migrating = false;
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
         struct migration_part part;
-        struct growth step = {.context = context, .part = &part, .allowance = UINT64_MAX}; /* `bytes` leaves spare places. */
+        struct growth step = {.context = context, .part = &part, .allowance = UINT64_MAX, .quota_bytes = quota_bytes}; /* `bytes` leaves spare places. */
         is_other_node_migrating |= migration_is_target(entry);
         if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
             migration_read_part(context, entry, &part) != MCOMP_OK)
@@ -224,7 +233,9 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part) && !DEFECT(SPLIT_TRIGGERS_NEXT))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
-    if (3 * bytes <= part_bytes)
+    if (!hash_range_is_set(part->dict.range) && growth->quota_bytes < part_bytes) /* The quota has no space for a second part of the usual length. */
+        status = grow(growth, is_full);
+    else if (3 * bytes <= part_bytes)
         status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
     else if (8 * bytes < 7 * part_bytes)
         status = extend_or_move(growth, part_bytes, part_bytes);
@@ -256,10 +267,43 @@ static enum mcomp_status move_beside_raw_data(struct growth *growth, const struc
     return bytes < new_bytes && new_bytes <= reach ? move(growth, new_bytes) : MCOMP_RESOURCE_EXHAUSTED;
 }
 
+/** Gives a full part what is left of its quota, up to an eighth of its length. */
+static enum mcomp_status use_up_quota(struct growth *growth)
+{
+    uint64_t bytes = growth->part->entry.info.bytes, step = longer_by(bytes, 8) - bytes, left = growth->quota_bytes / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    if (left == 0)
+        return MCOMP_RESOURCE_EXHAUSTED;
+    growth->has_met_quota = false; /* If this fails too, it is for lack of memory. */
+    return extend_or_move(growth, bytes + DICT_BLOCK_BYTES, bytes + (step < left ? step : left));
+}
+
+/** Returns true if the demand is for a step that does not fit. After a refusal, clients request a length. That gets a new verdict, and so notices a raised
+ *  quota or a drop while the verdict on the step is still cached. */
+static bool is_for_full_part(const struct migration_context *context, const struct space_demand *demand)
+{
+    const struct space_demand step = {.id = demand->id, .offset = demand->offset, .length = demand->length, .need = SPACE_FULL};
+    return demand->need == SPACE_FULL || (demand->need == SPACE_REQUESTED && migration_has_refused(context->shared, &step));
+}
+
 static bool may_split(const struct growth *growth)
 {
     const struct dict *dict = &growth->part->dict;
-    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !dict->attempts && !dict->is_log && !dict->cache;
+    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && split_has_dictionary_name(growth->part) && !dict->attempts &&
+           !dict->is_log && !dict->cache;
+}
+
+/** Returns true if a quota is why the part cannot grow, and then sets the error. */
+static bool report_quota(struct growth *growth, const struct space_demand *demand)
+{
+    struct migration_context *context = growth->context;
+    bool is_full = is_for_full_part(context, demand);
+    struct quota_usage more = {.bytes = DICT_BLOCK_BYTES};
+    if (demand->need == SPACE_REQUESTED && !is_full)
+        more = migration_get_cost(growth->part, demand->min_bytes, false);
+    if (growth->has_met_quota && migration_check_quota(context, growth->part, more) != MCOMP_OK)
+        return true;
+    return is_full && growth->obstacle.status == MCOMP_OK && may_split(growth) && split_lacks_only_a_name(context, growth->part) &&
+           migration_check_quota(context, growth->part, (struct quota_usage){.names = 1}) != MCOMP_OK;
 }
 
 /** Replaces the last error with one that says why the part cannot grow, and what to do. */
@@ -322,13 +366,20 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         return MCOMP_OK;
     struct growth growth = {.context = context, .part = &part};
     growth.allowance = find_allowance(&growth, demand->need);
+    growth.quota_bytes = migration_get_free_quota(context, &part).bytes;
+    if (demand->need == SPACE_SHORT) { /* Growth ahead of need leaves half of the free quota to the user's other structures. */
+        growth.quota_bytes /= 2;
+        growth.has_met_reserve = growth.quota_bytes < part.entry.info.bytes;
+    }
     context->has_raw_data = context->has_other_rights = false;
     status = meet_demand(&growth, demand);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_quota && is_for_full_part(context, demand))
+        status = use_up_quota(&growth);
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.obstacle.status != MCOMP_OK)
         status = move_beside_raw_data(&growth, demand);
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_reserve && demand->need == SPACE_SHORT && growth.obstacle.status == MCOMP_OK)
         status = migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
-    if (status == MCOMP_RESOURCE_EXHAUSTED)
+    if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
         status = report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);

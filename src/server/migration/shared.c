@@ -62,7 +62,8 @@ void migration_shared_close(struct migration_shared *shared)
 
 static bool is_same_demand(const struct space_demand *a, const struct space_demand *b)
 {
-    return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need && a->min_bytes == b->min_bytes;
+    return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need && a->min_bytes == b->min_bytes &&
+           a->ignores_quotas == b->ignores_quotas;
 }
 
 /** Returns the demand's record. If it has none, returns a free one, which may have held the oldest verdict, or NULL. */
@@ -133,6 +134,16 @@ bool migration_has_grown(struct migration_shared *shared, const struct space_dem
                     clock_mono_ns() - record->answered_ns < VERDICT_VALID_NS;
     pthread_mutex_unlock(&shared->lock);
     return has_grown;
+}
+
+bool migration_has_refused(struct migration_shared *shared, const struct space_demand *demand)
+{
+    bool has_refused = false;
+    pthread_mutex_lock(&shared->lock);
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_refused; record++)
+        has_refused = is_same_demand(&record->demand, demand) && record->verdict == SPACE_REFUSED;
+    pthread_mutex_unlock(&shared->lock);
+    return has_refused;
 }
 
 void migration_forget_verdicts(struct migration_shared *shared)

@@ -29,6 +29,7 @@ struct space_demand {
     uint64_t id, offset, length; /* the part, as the client knows it */
     enum space_need need;
     uint64_t min_bytes;          /* SPACE_REQUESTED: the length */
+    bool ignores_quotas;         /* SPACE_REQUESTED: the client is an administrator */
 };
 
 enum space_verdict {
@@ -48,6 +49,9 @@ enum space_verdict migration_demand_space_cached(struct migration_shared *shared
 
 /** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);
+
+/** Returns true if the last verdict on this demand, however old, was REFUSED. Queues nothing. */
+bool migration_has_refused(struct migration_shared *shared, const struct space_demand *demand);
 
 /** Voids all verdicts, including one that the thread is working on. A restore can bring a part back to the address and length that a verdict
  *  refers to. Accepts NULL. */

@@ -7,6 +7,7 @@
 #include "core/regions/reserve.h"
 #include "core/structures/dict_long.h"
 #include "server/migration/peers.h"
+#include "server/migration/quotas.h"
 #include "server/migration/update.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/structure_clock.h"
@@ -113,9 +114,14 @@ static void find_base_name(const struct migration_part *part, char base_name[MCO
         memcpy(base_name, part->entry.info.name, MCOMP_REGION_NAME_BYTES);
 }
 
+bool split_has_dictionary_name(const struct migration_part *part)
+{
+    return strncmp(part->entry.info.name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 || region_part_number(&part->entry.info, NULL) > 0;
+}
+
 bool split_needs_ranges(const struct migration_part *part)
 {
-    return !hash_range_is_set(part->dict.range) && (part->dict.parts > 1 || region_part_number(&part->entry.info, NULL) > 0);
+    return split_has_dictionary_name(part) && !hash_range_is_set(part->dict.range) && (part->dict.parts > 1 || region_part_number(&part->entry.info, NULL) > 0);
 }
 
 /** The transaction of split_assign_ranges(). Too large for the stack. */
@@ -228,6 +234,15 @@ static uint32_t count_places(const struct region_directory *directory, const str
     return places;
 }
 
+/** Returns how many more parts of `bytes` bytes the free memory and the quotas allow. */
+static uint32_t count_new_places(const struct migration_context *context, const struct migration_part *part, uint64_t bytes)
+{
+    const struct quota_usage left = migration_get_free_quota(context, part);
+    uint32_t places = count_places(&context->directory, part, bytes, NULL);
+    places = left.names < places ? left.names : places;
+    return left.bytes / bytes < places ? (uint32_t)(left.bytes / bytes) : places;
+}
+
 static uint64_t count_hashes(struct hash_range range)
 {
     return hash_range_is_set(range) ? (uint64_t)range.last - range.first + 1 : UINT64_C(1) << 32;
@@ -239,13 +254,18 @@ static uint64_t count_shares(struct hash_range range, uint64_t places)
     return (count_hashes(range) * places + (UINT64_C(1) << 26)) >> 32;
 }
 
-/** Returns how many parts of `bytes` bytes the dictionary has or could get. */
-static uint64_t count_all_places(const struct region_directory *directory, const struct migration_part *part, const struct region_parts *parts, uint64_t bytes)
+static uint64_t sum_lengths(const struct region_parts *parts)
 {
     uint64_t total_bytes = 0;
     for (uint32_t i = 0; i < (parts->is_ranged ? parts->count : 1); i++)
         total_bytes += parts->entry[i]->info.bytes;
-    uint64_t places = (total_bytes + bytes / 2) / bytes + count_places(directory, part, bytes, NULL);
+    return total_bytes;
+}
+
+/** Returns how many parts of `bytes` bytes the dictionary has or could get. */
+static uint64_t count_all_places(const struct migration_context *context, const struct migration_part *part, const struct region_parts *parts, uint64_t bytes)
+{
+    uint64_t places = (sum_lengths(parts) + bytes / 2) / bytes + count_new_places(context, part, bytes);
     return places < REGION_DICT_PARTS_MAX ? places : REGION_DICT_PARTS_MAX;
 }
 
@@ -277,6 +297,11 @@ bool split_has_long_name(const struct region_directory *directory, const struct 
     return !find_part_name(directory, base_name, name) && region_format_part_name(base_name, REGION_DICT_PARTS_MAX - 1, name, &err) != MCOMP_OK;
 }
 
+bool split_lacks_only_a_name(const struct migration_context *context, const struct migration_part *part)
+{
+    return migration_get_free_quota(context, part).names == 0 && count_places(&context->directory, part, part->entry.info.bytes, NULL) > 0;
+}
+
 /* Parts fill at the same rate per hash, and the dictionary is full as soon as one of them is. Halving every range would leave up to half of the grid unused,
  * because the number of parts would have to be a power of two. So the range is cut as if the dictionary already had all the parts that it can get. */
 bool split_plan(const struct migration_context *context, const struct migration_part *part, uint64_t bytes, struct split *split)
@@ -289,16 +314,16 @@ bool split_plan(const struct migration_context *context, const struct migration_
     find_base_name(part, split->base_name);
     if (!hash_range_equals(part->dict.range, part->entry.range) || region_find_free_slot(directory) == directory->header.slots ||
         !find_part_name(directory, split->base_name, name) || region_list_parts(directory, split->base_name, &parts, &err) != MCOMP_OK ||
-        count_places(directory, part, bytes, NULL) == 0)
+        count_new_places(context, part, bytes) == 0)
         return false;
-    uint64_t width = count_hashes(range), places = count_all_places(directory, part, &parts, bytes);
+    uint64_t width = count_hashes(range), places = count_all_places(context, part, &parts, bytes);
     uint64_t shares = (width * (places * (SPARE_DIVISOR - 1) / SPARE_DIVISOR) + (UINT64_C(1) << 31)) >> 32;
     uint64_t kept = shares < 2 ? width / 2 : width * (shares / 2) / shares;
     split->kept = (struct hash_range){range.first, (uint32_t)(range.first + kept - 1)};
     split->moved = (struct hash_range){split->kept.last + 1, range.last};
     split->is_worthwhile = count_shares(range, places) >= 2;
     /* A few long values can fill one part, whatever its range. */
-    split->is_futile = !part->dict.has_pieces && count_dense_parts(part, &parts) > count_places(directory, part, bytes, NULL);
+    split->is_futile = !part->dict.has_pieces && count_dense_parts(part, &parts) > count_new_places(context, part, bytes);
     return kept >= 2;
 }
 
@@ -312,14 +337,17 @@ uint64_t split_even_length(const struct migration_context *context, const struct
     find_base_name(part, base_name);
     if (region_list_parts(directory, base_name, &parts, &err) != MCOMP_OK || !parts.is_ranged)
         return 0;
-    uint64_t places = count_all_places(directory, part, &parts, bytes);
+    uint64_t places = count_all_places(context, part, &parts, bytes);
     for (uint32_t i = 0; i < parts.count; i++) {
         uint64_t shares = count_shares(parts.entry[i]->range, places);
         needed += shares > 1 ? shares : 1;
     }
+    /* The spare places cost no quota. A reserve of it is left for the user's other structures, and for the parts that fill first. */
+    uint64_t free_quota = migration_get_free_quota(context, part).bytes, quota_blocks = free_quota / DICT_BLOCK_BYTES + sum_lengths(&parts) / DICT_BLOCK_BYTES;
+    uint64_t affordable = (quota_blocks - quota_blocks / REGION_RESERVE_DIVISOR) / (needed ? needed : 1);
     uint64_t spare = (needed + SPARE_DIVISOR - 2) / (SPARE_DIVISOR - 1);
     needed += spare > count_nodes(directory) ? spare : count_nodes(directory); /* Each node needs a spare place, to move its parts around. */
-    uint64_t low = bytes / DICT_BLOCK_BYTES, high = 2 * low;
+    uint64_t low = bytes / DICT_BLOCK_BYTES, high = 2 * low < affordable ? 2 * low : affordable;
     while (low < high) {
         uint64_t middle = (low + high + 1) / 2;
         if (count_places(directory, part, middle * DICT_BLOCK_BYTES, base_name) >= needed)

@@ -15,6 +15,9 @@ bool split_is_well_filled(struct migration_context *context, const struct migrat
 /** Returns false if the part's space goes to what no split can divide: the long values of one key, or those of a step that did not fit. */
 bool split_would_spread(struct migration_context *context, const struct migration_part *part);
 
+/** Returns true if the part's entry is that of a dictionary. Its header is no proof: from a forged one in "log/xy", a split would derive "dict-1/y". */
+bool split_has_dictionary_name(const struct migration_part *part);
+
 /** Returns true if the part is one of several that have no hash ranges yet. It can then neither be split nor leave its node. */
 bool split_needs_ranges(const struct migration_part *part);
 
@@ -25,6 +28,9 @@ MUST_CHECK enum mcomp_status split_assign_ranges(struct migration_context *conte
 /** Returns true if the dictionary can get no more parts only because their names would be too long. */
 bool split_has_long_name(const struct region_directory *directory, const struct migration_part *part);
 
+/** Returns true if there is a gap for another part of this one's length, but a user's `max_names` allows none. */
+bool split_lacks_only_a_name(const struct migration_context *context, const struct migration_part *part);
+
 /** A planned split. */
 struct split {
     struct hash_range kept, moved;
@@ -33,8 +39,8 @@ struct split {
     char base_name[MCOMP_REGION_NAME_BYTES];
 };
 
-/** Plans to split a part with a new one of `bytes` bytes, which is at least its own length. Returns false if there is no gap for it, or if the dictionary
- *  cannot have more parts. The part must not need ranges. */
+/** Plans to split a part with a new one of `bytes` bytes, which is at least its own length. Returns false if there is no gap or quota for it, or if the
+ *  dictionary cannot have more parts. The part must not need ranges. */
 MUST_CHECK bool split_plan(const struct migration_context *context, const struct migration_part *part, uint64_t bytes, struct split *split);
 
 /** Returns the greatest length, up to twice the part's, that all parts of its dictionary could have. Returns 0 if that gains little, or without ranges. */

@@ -9,6 +9,7 @@
 #include "core/regions/entry_copy.h"
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
+#include "server/migration/quotas.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
 
@@ -33,6 +34,8 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
     if (entry->state != REGION_IN_USE || !region_is_structure_name(info->name) || info->type[0] || part->offset >= node->size ||
         info->bytes > node->size - part->offset || info->bytes < sizeof header)
         return migration_fail(context, MCOMP_NOT_FOUND, "region %s is no dictionary, queue or log on node %" PRIu32, info->name, node->number);
+    if (entry->is_suspect)
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION, REGION_SUSPECT_FORMAT, info->name, info->name);
     if (segment_read(node->segment, part->offset, sizeof header, header, true) != SEGMENT_DONE)
         return migration_fail(context, MCOMP_ABORTED, "a transaction has locked the header of region %s", info->name);
     if (dict_parse_header(header, info->bytes, &part->dict, &err) != MCOMP_OK)
@@ -144,7 +147,7 @@ static uint64_t align_up(uint64_t address)
 static bool find_other_rights(const struct migration_part *part, uint64_t from, uint64_t to, struct config_range *difference)
 {
     const struct config_range source = {part->entry.info.address, part->entry.info.address + part->entry.info.bytes};
-    return !DEFECT(IGNORES_RIGHTS) && rights_find_difference(source, (struct config_range){from, to}, difference);
+    return !DEFECT(IGNORES_RIGHTS) && rights_find_difference(part->entry.info.name, source, (struct config_range){from, to}, difference);
 }
 
 bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes)
@@ -246,6 +249,8 @@ enum mcomp_status migration_extend(struct migration_context *context, const stru
     entry.info.bytes = longest_extension(context, part, max_bytes);
     if (entry.info.bytes < min_bytes || entry.info.bytes == part->entry.info.bytes)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the bytes after region %s are in use", entry.info.name);
+    if (migration_check_quota(context, part, migration_get_cost(part, entry.info.bytes, false)) != MCOMP_OK)
+        return migration_fail(context, MCOMP_ABORTED, "a quota has just been lowered");
     restore_gate_renew_region_epoch(node->gate); /* before the check for zeros, so that no client of a dropped region writes there afterwards */
     enum mcomp_status status = check_no_raw_data(context, node->number);
     if (status != MCOMP_OK)

@@ -96,11 +96,13 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
     struct migration_context *context = &thread->context;
     enum mcomp_status status = MCOMP_ABORTED;
     context->has_grown = false;
+    context->ignores_quotas = demand->ignores_quotas;
     for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
         status = begin_work(context);
         if (status == MCOMP_OK)
             status = policy_meet_demand(context, demand);
     }
+    context->ignores_quotas = false;
     bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_CANCELLED;
     bool is_problem = status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
@@ -120,6 +122,20 @@ static void clean_up_if_needed(struct migration_thread *thread)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
     if (context->needs_clean_up)
         thread->clean_up_ns = clock_mono_ns() + CLEAN_UP_RETRY_NS;
+}
+
+/** Does a slice of compaction. Returns true if there may be more to do. */
+static bool compact_if_needed(struct migration_thread *thread)
+{
+    struct migration_context *context = &thread->context;
+    if (!compact_select_part(context->node, &thread->compactor))
+        return false;
+    if (compact_needs_check(context->node, &thread->compactor)) {
+        uint64_t region_epoch = segment_region_epoch(context->node->segment);
+        if (migration_is_stopping(context->shared) || begin_work(context) != MCOMP_OK || !compact_check_entry(context, &thread->compactor, region_epoch))
+            return false;
+    }
+    return compact_slice(context, &thread->compactor);
 }
 
 /** Sends structures to added nodes. Returns true if there may be more to send. */
@@ -158,7 +174,7 @@ static void *migration_main(void *arg)
         notice_new_memory(thread);
         if (has_demand)
             serve_demand(thread, &demand);
-        is_busy = has_demand || compact_slice(context, &thread->compactor) || balance_if_due(thread);
+        is_busy = has_demand || compact_if_needed(thread) || balance_if_due(thread);
         clean_up_if_needed(thread);
         if (!is_busy && !was_busy && !thread->awaits_node)
             disconnect(context);

@@ -7,6 +7,7 @@
 #include "base/test_defects.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_layout.h"
+#include "net/daemon/rights.h"
 #include "server/migration/shared.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
@@ -161,7 +162,9 @@ static enum execute_result request_length(const struct executor *executor, const
 {
     const struct node *node = executor->node;
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    const struct space_demand demand = {dict->id, open->part->address - node->base, open->part->length, SPACE_REQUESTED, open->min_bytes};
+    const struct rights *rights = reply->caller->held_rights;
+    const struct space_demand demand = {.id = dict->id, .offset = open->part->address - node->base, .length = open->part->length, .need = SPACE_REQUESTED,
+                                        .min_bytes = open->min_bytes, .ignores_quotas = rights && !rights->user};
     uint64_t notifications = waiting_migration_notifications(node->waiting), now_ns = clock_mono_ns();
     uint64_t since_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns;
     struct err err;

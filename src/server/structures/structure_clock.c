@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "net/daemon/rights.h"
 #include "server/journal/writer.h"
 #include "server/request/feed.h"
 #include "server/structures/dict_lookup.h"
@@ -86,6 +87,9 @@ static bool sync_clock(const struct executor *executor, const struct structure_r
     struct dict_clock clock;
     struct dict dict;
     struct err err;
+    /* A reader's request can register a header that it has forged at the end of its own region. The clock would then be in the next user's page. */
+    if (rights_use_patterns() && record->offset % PAGE_BYTES + DICT_CLOCK_END > PAGE_BYTES)
+        return false;
     if (dictionary_read_header(executor, &structure, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(executor, &structure, &clock) != SEGMENT_DONE)
         return false;
     const struct system_time now = system_time_now();
