@@ -39,6 +39,7 @@ from ._data import calls
 from ._data import epochs
 from ._data import growth
 from ._data import locks
+from ._data import region_requests
 from ._data import regions as named
 from ._data.calls import Call, Committed, Data, Swap
 from ._data.locks import Lock, LockState
@@ -567,7 +568,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Grid.find_lock`."""
-        return await self._steps(locks.resolve_address(self.config, place), timeout)
+        return await self._steps(locks.resolve_address(self._options, place), timeout)
 
     def array(self, address: int, shape: int | Sequence[int], dtype: Any = "u1") -> AsyncGridArray:
         """The bytes from the address on as an array in C order, whose parts are views. Needs numpy::
@@ -590,7 +591,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.region`."""
-        return Region(self, await self._steps(named.look_up(self.config, name), timeout))
+        return Region(self, await self._steps(region_requests.look_up(self._options, name), timeout))
 
     async def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """As :meth:`mcomp.Grid.regions`."""
@@ -601,7 +602,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                             timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.create_region`."""
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, await self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
+        return Region(self, await self._steps(region_requests.create(self._options, wanted, node, exist_ok), timeout))
 
     async def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.grow_region`."""
@@ -609,7 +610,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.drop_region`."""
-        await self._steps(named.drop(self.config, name), timeout)
+        await self._steps(region_requests.drop(self._options, name), timeout)
 
     def _open_blocking_copy(self) -> BlockingGrid:
         """Returns a blocking grid with the same options and its own connections, for a background thread."""

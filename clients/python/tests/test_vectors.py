@@ -135,7 +135,13 @@ class Regions(unittest.TestCase):
                 elif "taken" in case:
                     self.check_place(case)
                 for one in case.get("names", ()):
-                    self.assertEqual(bool(_regions.NAME.fullmatch(one["name"])), one["valid"], one)
+                    if one["valid"]:
+                        _regions.check_name(one["name"])
+                    else:
+                        self.assertRaises(mcomp.InvalidArgument, _regions.check_name, one["name"])
+                for one in case.get("spellings", ()):
+                    shown = _regions.check_name(one["given"])
+                    self.assertEqual((shown, _regions.stored_name(shown)), (one["shown"], one["stored"]))
                 for one in case.get("types", ()):
                     self.assertEqual(_regions.element_size(one["type"]), int(one["bytes"]), one)
                 for one in case.get("type_names", ()):

@@ -24,6 +24,7 @@ from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
 from .._data import growth
 from .._data import locks
+from .._data import region_requests
 from .._data import regions as named
 from .._data.calls import Call, Data, Swap
 from .._data.locks import Lock, LockState, check_options
@@ -299,7 +300,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
-        return self._steps(locks.resolve_address(self.config, place), timeout)
+        return self._steps(locks.resolve_address(self._options, place), timeout)
 
     def _get_locker(self) -> Locker:
         if self._locker is None:
@@ -382,7 +383,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """The region of this name. Raises :class:`NotFound`, with the nearest name there is. Here and below, the time-out is that of each request."""
-        return Region(self, self._steps(named.look_up(self.config, name), timeout))
+        return Region(self, self._steps(region_requests.look_up(self._options, name), timeout))
 
     def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """All regions in the order of their addresses."""
@@ -398,7 +399,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
         """
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
+        return Region(self, self._steps(region_requests.create(self._options, wanted, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """Extend the region to ``length`` bytes. An array grows along its first dimension. If the bytes after the region are not free, the servers move a
@@ -407,7 +408,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """Remove it, and overwrite its bytes with zeros unless it was created with ``at``."""
-        self._steps(named.drop(self.config, name), timeout)
+        self._steps(region_requests.drop(self._options, name), timeout)
 
     def _steps(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)

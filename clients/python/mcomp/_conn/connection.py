@@ -734,7 +734,8 @@ class Connection(Receiver):
             return
         status = Status.of(answer.status)
         why = Why(status, wire.explain(answer.full))
-        if status in TRY_AGAIN and piece.kind != wire.OPEN_SESSION:  # that a node has no session left need not stop what needs none
+        lacks_space = status is Status.RESOURCE_EXHAUSTED and piece.kind in (wire.CREATE_REGION, wire.GROW_REGION)  # for other requests: overload
+        if status in TRY_AGAIN and not lacks_space and piece.kind != wire.OPEN_SESSION:  # that a node has no session left need not stop what needs none
             self.prepend(piece)
             self._pause(why)
         else:

@@ -14,11 +14,13 @@ from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
 from ..errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
+from . import region_requests
 from . import regions as named
 from .calls import Call, result
 
 if TYPE_CHECKING:
     from .._client.locker import Locker, NodeLockState
+    from .._client.options import Options
 
 LOCK_BYTES = 64  # size of a lock's region: a full line, so that unrelated transactions do not conflict with it
 NAME_BYTES_MAX = 256
@@ -163,8 +165,9 @@ def check_lock(config: Config, address: int) -> int:
     return address
 
 
-def resolve_address(config: Config, target: str | int) -> named.Steps[int]:
+def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
     """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
+    config = options.config
     if not isinstance(target, str):
         return check_lock(config, operator.index(target))
     name, plus, text = target.partition("+")
@@ -178,13 +181,14 @@ def resolve_address(config: Config, target: str | int) -> named.Steps[int]:
         info = yield from named.look_up(config, name)
     except NotFound:
         if offset > LOCK_BYTES - wire.WORD_BYTES:  # an offset past the first lock implies a region that already exists
+            yield from region_requests.check_visible(options, name)
             raise
         spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:
             try:  # prefer the directory's node, or the lock could outlive its name and be held twice
-                info = yield from named.create(config, spec, config.nodes - 1, True)
+                info = yield from region_requests.create(options, spec, config.nodes - 1, True)
             except (ResourceExhausted, PermissionDenied):
-                info = yield from named.create(config, spec, None, True)
+                info = yield from region_requests.create(options, spec, None, True)
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
     if not plus and (info.length != LOCK_BYTES or info.dtype):

@@ -30,9 +30,10 @@ SLOTS_RESERVED = 16  # slots at the end of a full-size directory that only the s
 PLACEHOLDER, PLACEHOLDER_BYTES = "mcomp/placeholder", 64  # the region that extended entries point to in the fields that older clients read
 MAGIC, VERSION = b"mcompdir", 1
 IN_USE, DROPPED = 1, 2
-IN_PLACE, ONE_NODE, PROTECTED, EXTENDED = 1, 2, 4, 8
+IN_PLACE, ONE_NODE, PROTECTED, EXTENDED, SUSPECT = 1, 2, 4, 8, 16
 DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # name prefixes of the regions of data structures, each on one node
-NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")
+NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")  # as stored
+STORED_COLON = ".-"  # earlier releases reject a directory with a colon in a name
 PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictionary regions
 LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # a later part of a partitioned dictionary; the first is "dict/NAME"
 TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
@@ -59,6 +60,7 @@ class RegionInfo:
     _hashes: tuple[int, int] | None = dataclasses.field(default=None, repr=False)  # first and last key hash of a part of a split dictionary
     _protected: bool = dataclasses.field(default=False, repr=False)  # older clients may not change the entry
     _placeholder: int | None = dataclasses.field(default=None, repr=False)  # the placeholder's address if the region is on added nodes
+    _suspect: bool = dataclasses.field(default=False, repr=False)  # a recovery could not verify the entry, so it grants no rights by name
 
     @property
     def end(self) -> int:
@@ -80,19 +82,32 @@ class Entry(NamedTuple):
     def encode(self) -> bytes:
         """Returns the entry in its stored format."""
         one = self.info
-        flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node | PROTECTED * one._protected
+        flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node | PROTECTED * one._protected | SUSPECT * one._suspect
         plain, extended = (one.address, one.length, (one.dtype or "").encode(), len(one.shape)), (0, 0, b"", 0)
         if one._placeholder is not None:  # older clients see one byte of the placeholder
             flags, plain, extended = flags | EXTENDED, (one._placeholder, 1, b"", 0), plain
-        return ENTRY.pack(one.id, self.state, flags, *plain[:2], one.alignment, one.created_ns, *plain[2:], extended[3], one.name.encode(), *one.shape,
-                          *[0] * (DIMENSIONS_MAX - len(one.shape)), *extended[:3], *one._hashes or (0, 0))
+        return ENTRY.pack(one.id, self.state, flags, *plain[:2], one.alignment, one.created_ns, *plain[2:], extended[3], stored_name(one.name).encode(),
+                          *one.shape, *[0] * (DIMENSIONS_MAX - len(one.shape)), *extended[:3], *one._hashes or (0, 0))
+
+
+def stored_name(name: str) -> str:
+    """Returns a name as the directory stores it. Hashes and length limits apply to this spelling."""
+    return name.replace(":", STORED_COLON)
+
+
+def shown_name(name: str) -> str:
+    """Returns a name in either spelling with its colons. All names in memory have this spelling."""
+    return name.replace(STORED_COLON, ":")
 
 
 def check_name(name: str) -> str:
-    """Returns the name if it is valid for a region. Raises InvalidArgument."""
-    if not NAME.fullmatch(name):
-        raise InvalidArgument(f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter")
-    return name
+    """Returns the shown spelling of a region's name. Raises InvalidArgument."""
+    if not isinstance(name, str):
+        raise TypeError(f"a region's name is a str, not {type(name).__name__}")
+    if not NAME.fullmatch(stored_name(name)):
+        raise InvalidArgument(f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter" +
+                              ("; a colon counts as two" if ":" in name else ""))
+    return shown_name(name)
 
 
 def element_size(dtype: str) -> int:
@@ -151,8 +166,8 @@ class Directory:
         is_valid = one and state in (IN_USE, DROPPED) and length and is_placed and NAME.fullmatch(text) and (not hashes or hashes[0] < hashes[1])
         if not is_valid or dimensions > DIMENSIONS_MAX or (length != element_size(kind) * math.prod(known) if kind else dimensions):
             raise DataLoss(f"entry {place} of the region directory is damaged: a program wrote over it")
-        return Entry(place, state, RegionInfo(text, address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
-                                              bool(flags & ONE_NODE), place, hashes, bool(flags & PROTECTED), placeholder))
+        return Entry(place, state, RegionInfo(shown_name(text), address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
+                                              bool(flags & ONE_NODE), place, hashes, bool(flags & PROTECTED), placeholder, bool(flags & SUSPECT)))
 
     def regions(self) -> list[RegionInfo]:
         """Returns the regions that have not been dropped."""
@@ -160,6 +175,7 @@ class Directory:
 
     def find(self, name: str) -> Entry:
         """Returns the entry with this name. Raises NotFound, suggesting the most similar name."""
+        name = shown_name(name)
         for entry in self.entries:
             if entry.state == IN_USE and entry.info.name == name:
                 return entry
@@ -435,22 +451,35 @@ def load_or_create(config: Config) -> Steps[Directory]:
             yield from create_directory(config)
 
 
+def check_node(config: Config, node: int | None) -> Steps[None]:
+    """Raises InvalidArgument if a node is given that the grid does not have."""
+    if (node or 0) >= config.nodes and (node or 0) >= (yield refresh_nodes()):
+        raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
+
+
+def find_existing(infos: Sequence[RegionInfo], spec: RegionInfo, exist_ok: bool) -> RegionInfo | None:
+    """Returns the region that has the name of `spec`, or None. Raises AlreadyExists unless `exist_ok` is set and the region matches."""
+    for info in infos:
+        if info.name == spec.name:
+            if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
+                return info
+            raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
+    return None
+
+
 def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
     """Creates a region or, with `exist_ok`, returns a matching one. Raises NotFound if the region `parent` is given and no longer exists."""
     used: list[tuple[int, int]] = []
-    if (node or 0) >= config.nodes or spec.address >= config.size:
+    yield from check_node(config, node)
+    if node is None and spec.address >= config.size:
         yield refresh_nodes()
-    if (node or 0) >= config.total_nodes:
-        raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     while True:
         directory = yield from load_or_create(config)
         if parent is not None and not any(info.is_same(parent) and info._hashes is None for info in directory.regions()):
             raise NotFound(f"region {parent.name} was dropped")
-        for info in directory.regions():
-            if info.name == spec.name:
-                if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
-                    return info
-                raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
+        existing = find_existing(directory.regions(), spec, exist_ok)
+        if existing is not None:
+            return existing
         place, address = directory.free_slot(), _choose_address(directory, spec, node, used)
         if address is None or place is None:
             if any(entry.state == DROPPED for entry in directory.entries):
@@ -540,6 +569,7 @@ def parent_dictionary(info: RegionInfo) -> str | None:
 
 def drop(config: Config, name: str) -> Steps[None]:
     """Drops a region, whose name becomes free at once. A partitioned dictionary is dropped with all its parts."""
+    name = shown_name(name)
     while True:
         directory = yield from load(config)
         by_name = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
@@ -557,10 +587,15 @@ def drop(config: Config, name: str) -> Steps[None]:
             yield from clear_dropped(config, (yield from load(config)), entry.info.id)
 
 
+def default_alignment(length: int) -> int:
+    """Returns the alignment of a new region for which the caller gives none."""
+    return PAGE_BYTES if length >= PAGE_BYTES else 64
+
+
 def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape: int | Sequence[int] | None, alignment: int | None, node: int | None,
          at: int | None) -> RegionInfo:
     """Validates the arguments of create_region(), and returns them as a RegionInfo. Raises InvalidArgument."""
-    check_name(name)
+    name = check_name(name)
     kind: str | None = None
     sizes: tuple[int, ...] = ()
     if dtype is not None or shape is not None:
@@ -572,9 +607,11 @@ def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape
         length = taken
     if not length or length < 0:
         raise InvalidArgument("a region needs a length, or type and shape of an array")
-    alignment = alignment or (1 if at is not None else PAGE_BYTES if length >= PAGE_BYTES else 64)
+    alignment = alignment or (1 if at is not None else default_alignment(length))
     if alignment < 1 or alignment & (alignment - 1):
         raise InvalidArgument(f"the alignment of {alignment} is not a power of 2")
+    if max(length, alignment, at or 0) >= 1 << 64:
+        raise InvalidArgument("the length, alignment and address of a region must fit into 64 bits")
     if node is not None and node < 0:
         raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     if at is not None and (at < 0 or at % alignment):
@@ -636,8 +673,9 @@ class RegionBase:
 
 
 def look_up(config: Config, name: str) -> Steps[RegionInfo]:
-    """Returns the region with this name. Raises NotFound."""
-    return (yield from load(config)).find(check_name(name)).info
+    """Returns the region with this name. Raises NotFound, also if it is hidden from the user."""
+    name = check_name(name)
+    return (yield from load(config)).find(name).info
 
 
 def list_regions(config: Config) -> Steps[list[RegionInfo]]:

@@ -14,7 +14,7 @@ from typing import Any, Callable, NamedTuple
 from .._base import wire
 from .._base.units import Duration, Size
 from .._data.calls import result, run_plan
-from .._data.regions import DICT_PREFIX, Steps
+from .._data.regions import DICT_PREFIX, Steps, stored_name
 from ..errors import Conflict, Error, FailedPrecondition, InvalidArgument, KeyNotFound, NotFound, Status
 from .key_locks import KeyLock
 from .layout import HASHES
@@ -118,7 +118,7 @@ class DictOps(Structure):
         if keys not in (str, bytes):
             raise TypeError("keys are str or bytes")
         self.nodes = 1 if nodes == 1 else parse_node_count(nodes, grid.config.nodes)
-        if self.nodes > 1 and len(name) > PARTITIONED_NAME_MAX:
+        if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
             raise InvalidArgument(f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters")
         super().__init__(grid, DICT_PREFIX, name, size, {"dict": {"cache": cache, "parts": self.nodes}}, serializer)
         self.cache, self.keys, self.expire_ms = cache, keys, milliseconds(expire)

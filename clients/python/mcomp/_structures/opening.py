@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._data import regions
 from .._data.regions import RegionInfo, Steps
-from ..errors import DataLoss, FailedPrecondition, NotFound
+from ..errors import DataLoss, FailedPrecondition, NotFound, PermissionDenied
 from .layout import Layout, PartLocation, equal_range, list_split_parts, toggle_id
 from .placement import create_region
 from .requests import REGION_GONE_ERRORS, send_open
@@ -140,6 +140,9 @@ class Opener:
             if create:
                 raise
             return None
+        except PermissionDenied:  # rights by name leave the old address when the region moves or is dropped
+            yield from self._check_unchanged(info)
+            raise
         if (found.dict.options.hash_first, found.dict.options.hash_last) != (info._hashes or (0, 0)):
             yield from self._check_unchanged(info)
             raise DataLoss(f"the region {info.name} holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it")

@@ -134,8 +134,8 @@ class Structure:
     nodes = 1  # number of parts for a newly created structure
 
     def __init__(self, grid: Any, prefix: str, name: str, size: Size | None, options: dict[str, Any], serializer: Serializer | None = None) -> None:
-        self.grid, self.name, self.options = grid, name, options  # options are the fields for OpenPart
         self.region = regions.check_name(prefix + name)
+        self.grid, self.name, self.options = grid, regions.shown_name(name), options  # options are the fields for OpenPart
         self.length = to_bytes(size)
         if self.length is not None:
             if self.length < SIZE_MIN:

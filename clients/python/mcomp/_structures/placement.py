@@ -7,10 +7,10 @@ import zlib
 from typing import TYPE_CHECKING, Any
 
 from .._base import wire
-from .._data import regions
+from .._data import region_requests, regions
 from .._data.growth import refresh_nodes
 from .._data.regions import Directory, RegionInfo, Steps
-from ..errors import AlreadyExists, Error, FailedPrecondition, InvalidArgument, ResourceExhausted
+from ..errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
 from .requests import REGION_GONE_ERRORS, explain_old_server, node_request, send_open
 from .single_flight import run_in_turn
 
@@ -37,13 +37,24 @@ def _small_length(structure: Structure, expected: int) -> int:
     return round_up(HEADER_BYTES + slots * (QUEUE_SLOT_BYTES if "jobs" in structure.options else DICT_SLOT_BYTES)) + LENGTH_MIN
 
 
+def _given_length(structure: Structure) -> int:
+    """Returns the length of each part if the user has specified a size, or else 0."""
+    if structure.length is None:
+        return 0
+    return structure.length if structure.nodes == 1 else max(LENGTH_MIN, round_up(structure.length // structure.nodes))
+
+
+def _may_start_small(structure: Structure) -> bool:
+    """Returns false for a log or cache, whose size is its capacity."""
+    return "log" not in structure.options and not structure.options.get("dict", {}).get("cache")
+
+
 def _list_choices(structure: Structure, directory: Directory, node: int) -> list[tuple[int, int, int]]:
     """Returns the (length, alignment, OpenPart.expected_bytes) to try for a new part on a node, the best first."""
     if structure.length is not None:
-        return [(structure.length if structure.nodes == 1 else max(LENGTH_MIN, round_up(structure.length // structure.nodes)), ALIGNMENT, 0)]
+        return [(_given_length(structure), ALIGNMENT, 0)]
     length = max(LENGTH_MIN, min(directory.free_bytes(node) // FREE_DIVISOR, LENGTH_MAX) // ALIGNMENT * ALIGNMENT)
-    has_fixed_size = "log" in structure.options or structure.options.get("dict", {}).get("cache")
-    if not has_fixed_size and structure.grid._options.hellos[node].migration >= MIGRATION_COMPATIBLE:
+    if _may_start_small(structure) and structure.grid._options.hellos[node].migration >= MIGRATION_COMPATIBLE:
         return [(_small_length(structure, length), ALIGNMENT, length)]
     # other clients use the same alignment, which leaves each region space to grow
     return [(length, 1 << (GROWTH * length - 1).bit_length(), 0), (length, ALIGNMENT, 0)]
@@ -61,9 +72,23 @@ def _check_node_support(node: int) -> Steps[None]:
 
 def create_region(structure: Structure, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[tuple[RegionInfo, int]]:
     """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the value for OpenPart.expected_bytes.
-    Hashes the name to spread structures over the nodes. Raises NotFound if `parent`, the first part, no longer exists."""
+    Raises NotFound if `parent`, the first part, no longer exists."""
+    fields = {"name": name, "structure": True, "length": _given_length(structure), "may_start_small": _may_start_small(structure),
+              "first_part": parent and region_requests.region_key(parent)}
+    try:
+        return (yield from region_requests.send_create(structure.grid._options, fields)) or (yield from _place_region(structure, name, number, parent))
+    except AlreadyExists:
+        return (yield from regions.look_up(structure.grid.config, name)), 0
+    except Aborted:
+        if parent is None:
+            raise
+        raise NotFound(f"region {parent.name} was dropped") from None
+
+
+def _place_region(structure: Structure, name: str, number: int, parent: RegionInfo | None) -> Steps[tuple[RegionInfo, int]]:
+    """Chooses the node and length of a part's region, and creates it. Hashes the name to spread structures over the nodes."""
     config, last_error = structure.grid.config, ResourceExhausted("")
-    first = zlib.crc32(structure.name.encode()) + number
+    first = zlib.crc32(regions.stored_name(structure.name).encode()) + number
     for attempt in itertools.count():
         if attempt >= config.total_nodes and attempt >= (yield refresh_nodes()):
             break
@@ -74,8 +99,6 @@ def create_region(structure: Structure, name: str, number: int = 0, parent: Regi
             spec = regions.region_spec(config, name, length, None, None, alignment, node, None)
             try:
                 return (yield from run_in_turn(("create", id(structure.grid)), regions.create(config, spec, node, False, parent))), expected
-            except AlreadyExists:
-                return (yield from regions.look_up(config, name)), 0
             except ResourceExhausted as error:
                 last_error = error
     raise last_error
@@ -86,7 +109,7 @@ def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[
     the node makes is enough, such as a split."""
     while True:
         try:
-            return (yield from regions.grow(grid.config, name, length))
+            return (yield from region_requests.grow(grid._options, name, length))
         except ResourceExhausted as error:
             no_space = error
         info = yield from regions.look_up(grid.config, name)
@@ -97,6 +120,9 @@ def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[
             raise ResourceExhausted(str(error), node=error.node) from None
         except REGION_GONE_ERRORS:
             pass
+        except PermissionDenied:  # rights by name leave the old address when the region moves
+            if info in (yield from regions.list_regions(grid.config)):
+                raise
         now = yield from regions.look_up(grid.config, name)
         if now.length >= length or (once and now != info):
             return now

@@ -1,0 +1,126 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Opens, creates, grows and drops regions as a user of a grid.
+
+With TLS, the directory's node makes each change, because a user with rights by name may not. Without TLS, or if that node is of an earlier release, the
+client changes the directory itself (regions.py).
+"""
+from __future__ import annotations
+
+import os
+import time
+from typing import TYPE_CHECKING, Any
+
+from .._base import wire
+from .._base.hooks import logger
+from .._conn.ops import NodeOp, Piece
+from ..errors import AlreadyExists, Error, NotFound, ProtocolError, Status
+from . import regions
+from .calls import Call, result
+from .growth import refresh_nodes
+from .regions import Directory, RegionInfo, Steps
+
+if TYPE_CHECKING:
+    from .._client.options import Options
+
+CLOCK_STEP_NS = max(1000, int(time.get_clock_info("time").resolution * 1e9))
+
+
+class _RegionOp(NodeOp):
+    """A request to the directory's node, whose message may have nested and repeated fields."""
+
+    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        name = wire.Request.DESCRIPTOR.fields_by_number[piece.kind].name
+        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{name: self.wanted}))]
+
+
+def _send(options: Options, kind: int, fields: dict[str, Any]) -> Steps[Any]:
+    """Sends a request to the directory's node, and returns its result. Returns None if the client must do the work itself."""
+    if options.identity is None:
+        return None
+    node = options.config.nodes - 1
+    call: Call[Any] = Call((), lambda engine, timeout: _RegionOp(engine, timeout, node, kind, fields, lambda _: True).begin(), result)
+    try:
+        found = yield call.named(wire.Request.DESCRIPTOR.fields_by_number[kind].name)
+    except Error as error:
+        if error.status is Status.UNIMPLEMENTED:
+            return None
+        raise
+    if getattr(found, "warning", ""):
+        logger().warning("%s", found.warning)
+    return found
+
+
+def region_key(info: RegionInfo) -> dict[str, Any]:
+    """Returns the fields of a RegionKey message."""
+    return {"name": info.name, "id": info.id, "created_ns": info.created_ns}
+
+
+def look_up(options: Options, name: str) -> Steps[RegionInfo]:
+    """Returns the region with this name. Raises NotFound, or PermissionDenied if the user could not see such a region."""
+    try:
+        return (yield from regions.look_up(options.config, name))
+    except NotFound as error:
+        missing = error
+    yield from check_visible(options, name)
+    raise missing
+
+
+def check_visible(options: Options, name: str) -> Steps[None]:
+    """Raises PermissionDenied if the directory hides this name from the user."""
+    yield from _send(options, wire.CHECK_NAME, {"name": regions.check_name(name)})
+
+
+def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int] | None]:
+    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes, or None if the client must create the region itself."""
+    config = options.config
+    # the creation time tells a repeated request from another client's, so its last digits are random
+    created_ns = time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
+    found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns})
+    if found is None:
+        return None
+    directory = Directory(config.size, config.segment_size, regions.HEADER.pack(regions.MAGIC, regions.VERSION, found.directory_slots, 1, 1, 0))
+    is_valid = len(found.entry) == regions.ENTRY_BYTES and found.slot < found.directory_slots
+    entry = directory.decode_entry(found.slot, found.entry) if is_valid else None
+    if entry is None or (entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size):
+        raise ProtocolError(f"node {config.nodes - 1} returned an invalid entry for the new region {fields['name']}", node=config.nodes - 1)
+    return entry.info, found.expected_bytes
+
+
+def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
+    """Creates a region or, with `exist_ok`, returns a matching one."""
+    config = options.config
+    if options.identity is None:
+        return (yield from regions.create(config, spec, node, exist_ok))
+    yield from regions.check_node(config, node)
+    fields = {"name": spec.name, "length": spec.length, "node_plus_one": 0 if node is None else node + 1, "in_place": spec.in_place, "address": spec.address,
+              "alignment": 0 if spec.alignment == regions.default_alignment(spec.length) and not spec.in_place else spec.alignment,
+              "type": spec.dtype or "", "shape": spec.shape}
+    while True:
+        # looking first needs no right to create
+        existing = regions.find_existing((yield from regions.list_regions(config)), spec, True) if exist_ok else None
+        if existing is not None:
+            return existing
+        try:
+            created = yield from send_create(options, fields)
+            return created[0] if created else (yield from regions.create(config, spec, node, exist_ok))
+        except AlreadyExists:
+            if not exist_ok or all(info.name != spec.name for info in (yield from regions.list_regions(config))):
+                raise
+
+
+def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
+    """Extends a region in place to `length` bytes."""
+    if options.identity is not None and 0 < length < 1 << 64:
+        info = yield from look_up(options, name)
+        if (yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length})) is not None:
+            return (yield from look_up(options, name))
+    return (yield from regions.grow(options.config, name, length))
+
+
+def drop(options: Options, name: str) -> Steps[None]:
+    """Drops a region, or a partitioned dictionary with all its parts."""
+    if options.identity is not None:
+        info = yield from look_up(options, name)
+        if (yield from _send(options, wire.DROP_REGION, {"region": region_key(info)})) is not None:
+            return
+    yield from regions.drop(options.config, name)
