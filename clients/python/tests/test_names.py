@@ -39,7 +39,7 @@ class Rights(Case):
         cart, orders, events = shop.dict("shop:cart", nodes=2), shop.jobs("shop:orders"), shop.log("shop:events")
         cart.put_many({f"key {number}": number for number in range(100)})
         shop.cache("shop:pages")["/"] = "x" * 10000
-        self.assertTrue(shop.limiter("shop:logins", 5, 3600).allow("ana"))
+        self.assertTrue(shop.limiter("shop:logins", 5, per=3600).allow("ana"))
         orders.put("first")
         job = orders.take()
         shop.transaction().put(cart, "sold", 1).append(events, "sold").done(job).commit()

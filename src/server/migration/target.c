@@ -143,6 +143,12 @@ static uint64_t align_up(uint64_t address)
     return (address + REGION_PART_ALIGNMENT - 1) / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT;
 }
 
+/** Returns up to where memory must be free for a region that ends at `end`. With rights by name, users share no page. */
+static uint64_t claimed_end(uint64_t end)
+{
+    return rights_use_patterns() ? quota_round_up(end) : end;
+}
+
 /** Like rights_find_difference(), for the part's range. */
 static bool find_other_rights(const struct migration_part *part, uint64_t from, uint64_t to, struct config_range *difference)
 {
@@ -200,7 +206,7 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
     if (!siblings_allow(context, part, node))
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the parts of a dictionary change nodes only with migration = \"full\"");
     for (uint64_t address = align_up(area.from); address < area.to && bytes <= area.to - address;) {
-        const struct region_entry *other = region_find_overlap(&context->directory, address, address + bytes, NULL);
+        const struct region_entry *other = region_find_overlap(&context->directory, address, claimed_end(address + bytes), NULL);
         struct config_range difference;
         if (other) {
             address = align_up(other->info.address + other->info.bytes);
@@ -232,8 +238,8 @@ static uint64_t longest_extension(struct migration_context *context, const struc
     if (limit <= end)
         return info->bytes;
     limit = max_bytes < limit - info->address ? info->address + max_bytes : limit;
-    const struct region_entry *next = region_find_overlap(&context->directory, end, limit, NULL);
-    limit = next ? next->info.address : limit;
+    const struct region_entry *next = region_find_overlap(&context->directory, end, claimed_end(limit), NULL);
+    limit = next ? next->info.address - (rights_use_patterns() ? next->info.address % PAGE_BYTES : 0) : limit;
     if (limit > end && find_other_rights(part, end, limit, &difference)) {
         context->has_other_rights = true;
         limit = difference.from;

@@ -5,6 +5,7 @@ import itertools
 import random
 import struct
 import unittest
+from unittest import mock
 
 from lib import case
 from lib.names import NamesGrid
@@ -82,7 +83,7 @@ class Quotas(Case):
         with self.grid.connect_as("shop") as raw:
             now = shop.region("dict/shop:cart").info
             for address in (one for one in fenced if one not in range(now.address, now.end)):
-                wait_until(lambda at=address: raw.call("read", address=at, length=8).get("status"), what="the old memory to become inaccessible")
+                wait_until(lambda at=address: raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED", what="the old memory to become inaccessible")
         refused = self.grid.mcomp_as("shop", "dict", "put", "shop:cart", str(count), VALUE.hex()[:3900], check=False)
         self.assertRegex(refused.stderr.decode(), "user shop uses .* of its quota of 7 ?MiB")
 
@@ -131,7 +132,7 @@ class Ranges(Case):
     def test_a_part_leaves_its_own_users_range_and_enters_no_other(self):
         own = 'read = "0..2MiB"  write = "0..2MiB"'
         shop = self.start({**users("16MiB", own), "stranger": 'read = "2MiB..12MiB"'})
-        with self.grid.acting_as("root"), unittest.mock.patch("mcomp._data.region_requests._send", lambda *_: iter(())):  # placed as by an earlier release
+        with mock.patch("mcomp._data.region_requests._send", lambda *_: iter(())):  # placed as by an earlier release
             self.open_as("root").dict("shop:cart", MIB)["key"] = 1
         self.assertEqual(shop.region("dict/shop:cart").info.address, 0)
         self.assertGreaterEqual(shop.grow_region("dict/shop:cart", 4 * MIB).info.address, 12 * MIB)
@@ -161,8 +162,7 @@ class ForgedHeaders(Case):
             for offset, layout, values in ((NEEDS_AT, "<I", [NEEDS_RANGE]), (RANGE_AT, "<II", [0, 1]), (OPTIONS_AT, "<I", [FOREIGN_KEYS]), (FIRST_AT, "<Q", [first])):
                 struct.pack_into(layout, header, offset, *values)
             region.write(0, header)
-            with self.grid.connect_as("shop", hello=False) as raw:
-                raw.call("hello", version_min=1, version_max=1, supports_growth=True)
+            with self.grid.connect_as("shop") as raw:
                 self.assertIn("open_part", raw.call("open_part", part={"address": region.info.address, "length": length}))
         split_off(front, prices.read(0, 64), 2 * BLOCK, BLOCK + MIB)
         for _ in range(2):  # then the node has looked at all its parts at least once
@@ -177,10 +177,9 @@ class ForgedHeaders(Case):
         fences = [root.create_region(f"fence{number}", BLOCK, at=at) for number, at in enumerate((0, MIB + BLOCK, 3 * MIB))]  # around source and target
         for fence in fences:
             fence.write(0, marker)
-        raw = self.enterContext(self.grid.connect_as("shop", hello=False))
-        raw.call("hello", version_min=1, version_max=1, supports_growth=True)
+        raw = self.enterContext(self.grid.connect_as("shop"))
         moves = 0
-        for _ in range(case.scaled(150)):
+        for _ in range(case.scale(150, 30)):
             name, step = rng.choice((("dict/shop:x", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}), ("jobs/shop:x", {"job_put": {"value": {"data": VALUE}}}),
                                      ("log/shop:x", {"log_append": {"value": {"data": VALUE}}})))
             region = shop.create_region(name, MIB, alignment=BLOCK)
