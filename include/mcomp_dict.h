@@ -110,9 +110,9 @@ struct mcomp_dict; /* thread-safe */
 
 /** Opens a dictionary or cache. `options` may be NULL.
  *  Owns:   on OK, the caller closes *dict with mcomp_dict_close(), before mcomp_close().
- *  Errors: INVALID_ARGUMENT     the name is not 1 to 59 characters of A-Z a-z 0-9 . _ - /
+ *  Errors: INVALID_ARGUMENT     the name is not 1 to 59 characters of A-Z a-z 0-9 . _ - / :, where a colon counts as two
  *          FAILED_PRECONDITION  the `cache` option does not match, or the region holds something else
- *          RESOURCE_EXHAUSTED   there is no space for it
+ *          RESOURCE_EXHAUSTED   there is no space or quota for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_open(struct mcomp *grid, const char *name, const struct mcomp_dict_options *options,
                                                              struct mcomp_dict **dict, uint32_t timeout_ms, struct mcomp_error *error);

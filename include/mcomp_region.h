@@ -9,13 +9,17 @@
  *      mcomp_region_write(jobs, 0, "hello", 5, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_region_close(jobs);
  *
- *  Names provide no access control: any client that may access the addresses may access the data. Data that programs keep at fixed
- *  addresses should be named too; see `in_place` below.
+ *  Any client that may access a region's addresses may access its data. On a secured grid, users can also have rights by name; they see only
+ *  their own regions, and other names give PERMISSION_DENIED. Data that programs keep at fixed addresses should be named too; see `in_place` below.
+ *
+ *  A colon in a name counts as two characters, since it is stored as ".-". Functions accept both spellings, and return the colon.
  *
  *  When a region is dropped, or an older snapshot without it is restored, its memory may be reused by another region. Calls on its handle
  *  then fail with NOT_FOUND and change nothing.
  *
- *  `timeout_ms` applies to each request; a call that scans a large range makes many requests. */
+ *  `timeout_ms` applies to each request; a call that scans a large range makes many requests. With TLS, a node creates, grows and drops
+ *  regions for the caller, and the timeout applies to each GiB. If the node warns that another user can access the new memory, the library prints
+ *  that on standard error. */
 #ifndef MCOMP_REGION_H
 #define MCOMP_REGION_H
 
@@ -31,7 +35,7 @@ extern "C" {
 
 /** A region's entry in the directory. */
 struct mcomp_region_info {
-    char name[MCOMP_REGION_NAME_BYTES]; /* 1 to 64 characters of A-Z a-z 0-9 . _ - /, starting with a letter */
+    char name[MCOMP_REGION_NAME_BYTES]; /* 1 to 64 characters of A-Z a-z 0-9 . _ - / :, starting with a letter */
     char type[MCOMP_REGION_TYPE_BYTES]; /* array element type in numpy notation, e.g. "<f8"; "" if it is not an array */
     uint32_t dimensions;                /* number of array dimensions */
     uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX];
@@ -65,9 +69,9 @@ struct mcomp_region; /* an open region; thread-safe */
  *  Owns:   on OK, the caller closes *region with mcomp_region_close(), before mcomp_close().
  *  Errors: ALREADY_EXISTS      the name is taken
  *          INVALID_ARGUMENT    invalid name, size, alignment, type or shape; the message has details
- *          RESOURCE_EXHAUSTED  there is no space for it, or the directory is full
+ *          RESOURCE_EXHAUSTED  there is no space for it, the directory is full, or the user's quota is used up
  *          FAILED_PRECONDITION the grid has no directory, and its range is in use; or, with or_open, the size, type or shape differs
- *          PERMISSION_DENIED   no read or write access to the directory or to the region's memory
+ *          PERMISSION_DENIED   no right to the name, or no access to the directory or to the region's memory
  *          connection errors. After DEADLINE_EXCEEDED or UNAVAILABLE, the region may have been created. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes,
                                                                  const struct mcomp_region_options *options, struct mcomp_region **region,
@@ -90,13 +94,13 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *gri
  *  accessible throughout. An array grows in its first dimension. Open handles see the new length after mcomp_region_refresh().
  *  A dictionary, job queue or event log that has no space there migrates, unless migration is off; its region then has another address.
  *  Errors: NOT_FOUND; INVALID_ARGUMENT if the length is smaller, or not a whole number of array rows; RESOURCE_EXHAUSTED if there is no
- *  space (the message says how much there is). */
+ *  space or quota (the message says how much there is); PERMISSION_DENIED. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
 /** Drops a region. The name is freed immediately, and the memory is then zeroed, unless the region was created `in_place`. If the client
  *  dies before finishing, the next client that needs the space does the rest. Calls on open handles then fail with NOT_FOUND.
- *  Errors: NOT_FOUND. */
+ *  Errors: NOT_FOUND; PERMISSION_DENIED. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- using a region ---- */

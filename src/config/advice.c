@@ -5,8 +5,11 @@
 
 #include "base/text.h"
 #include "config/internal.h"
+#include "config/patterns.h"
 
 #define VOTERS_MAX 5u /* maximum number of Raft voters; must match consensus_voters() */
+#define OVERLAPS_MAX 20u /* maximum number of warnings about overlapping names */
+#define STRUCTURE_BYTES_MIN (UINT64_C(1152) << 10) /* the smallest new queue: dict_small_length() for the smallest default length */
 
 /** Counts the nodes whose two processes have the same host name, and stores the first such node in *first. */
 static uint32_t count_colocated_nodes(const struct config *config, uint32_t *first)
@@ -167,6 +170,49 @@ static void advise_on_two_copies(const struct config *config, struct advice_coll
         add_advice(advice, "node %u has no second_snapshot_address, so there are no snapshots while its second process serves it", without_snapd);
 }
 
+/* ---- rights by name ---- */
+
+/** Warns if the users have write access to the same name. Returns true if so. */
+static bool advise_on_shared_names(const struct config_user *a, const struct config_user *b, struct advice_collector *advice)
+{
+    char a_text[PATTERN_TEXT_BYTES], b_text[PATTERN_TEXT_BYTES];
+    for (size_t i = 0; i < a->names.count; i++) {
+        for (size_t j = 0; j < b->names.count; j++) {
+            if (!patterns_overlap(&a->names.item[i], &b->names.item[j]))
+                continue;
+            add_advice(advice, "the names %s of user \"%s\" and %s of user \"%s\" overlap, so both can change and drop such data, and it counts against both "
+                       "quotas: unless they are to share it, use distinct prefixes, or read_names for one", patterns_format(&a->names.item[i], a_text), a->name,
+                       patterns_format(&b->names.item[j], b_text), b->name);
+            return true;
+        }
+    }
+    return false;
+}
+
+/** Warns of the words that have a special meaning in ranges, but not in patterns. */
+static void advise_on_keywords(const struct config_user *user, const char *key, const struct config_patterns *patterns, struct advice_collector *advice)
+{
+    const char *word = patterns->count == 1 && !patterns->item->is_prefix ? patterns->item->text : "";
+    if (strcmp(word, "all") == 0 || strcmp(word, "none") == 0)
+        add_advice(advice, "user \"%s\" has %s = \"%s\", which matches only the name %s: write \"*\" for all names, or remove the setting for none", user->name,
+                   key, word, word);
+}
+
+static void advise_on_users(const struct config *config, struct advice_collector *advice)
+{
+    size_t overlaps = 0;
+    for (size_t i = 0; i < config->users && advice->count <= advice->requested; i++) {
+        const struct config_user *user = &config->user[i];
+        advise_on_keywords(user, "names", &user->names, advice);
+        advise_on_keywords(user, "read_names", &user->read_names, advice);
+        if (user->names.count && user->quota < STRUCTURE_BYTES_MIN)
+            add_advice(advice, "the quota of user \"%s\" is too small for a dictionary or queue, which takes a little over 1 MiB: raise it, unless the user "
+                       "needs only locks and small regions", user->name);
+        for (size_t j = i + 1; user->names.count && j < config->users && overlaps < OVERLAPS_MAX; j++)
+            overlaps += advise_on_shared_names(user, &config->user[j], advice);
+    }
+}
+
 bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT_BYTES])
 {
     struct advice_collector advice = {.requested = index, .text = text};
@@ -176,5 +222,6 @@ bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT
         advise_on_two_copies(config, &advice);
     else
         advise_on_single_copy(config, &advice);
+    advise_on_users(config, &advice);
     return advice.count > index;
 }

@@ -105,6 +105,12 @@ bool config_has_patterns(const struct config *config)
 
 /* ---- parsing ---- */
 
+/** `at` is the first character that no name has. If it is a `*` that was meant to end the pattern, returns the character after it. */
+static const char *find_bad_character(const char *at)
+{
+    return *at == '*' && !strchr(NAME_CHARS, at[1]) ? at + 1 : at;
+}
+
 /** Explains why the character at `at` cannot be in a pattern. */
 static void describe_bad_character(const char *item, const char *at, char *message, size_t message_bytes)
 {
@@ -134,7 +140,7 @@ static bool parse_pattern(const char *item, struct config_pattern *pattern, char
     if (!*item) {
         snprintf(message, message_bytes, "a pattern is empty: remove the extra comma or the setting, or write patterns such as \"shop:*, cart\"");
     } else if (item[bytes] && !pattern->is_prefix) {
-        describe_bad_character(item, item + bytes + (item[bytes] == '*' && strchr(BLANKS, item[bytes + 1])), message, message_bytes);
+        describe_bad_character(item, find_bad_character(item + bytes), message, message_bytes);
     } else if (stored_bytes > STORED_BYTES_MAX) {
         snprintf(message, message_bytes, "%s is longer than any name: use up to %zu characters, where a colon counts as two", quoted, STORED_BYTES_MAX);
     } else if (!stripped) {

@@ -9,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "config/config.h"
+#include "config/patterns.h"
 
 struct config_settings {
     const char *file, *version;
@@ -49,14 +50,30 @@ static json_t *ranges_json(const struct config_ranges *ranges)
     return array;
 }
 
+static json_t *patterns_json(const struct config_patterns *patterns)
+{
+    char text[PATTERN_TEXT_BYTES];
+    json_t *array = json_array();
+    for (size_t i = 0; i < patterns->count; i++)
+        json_array_append_new(array, json_string(patterns_format(&patterns->item[i], text)));
+    return array;
+}
+
 static json_t *users_json(const struct config *config)
 {
     json_t *users = json_array();
     for (size_t i = 0; i < config->users; i++) {
         const struct config_user *user = &config->user[i];
-        json_array_append_new(users, json_pack("{s:s, s:o, s:o, s:b, s:b, s:s?}", "name", user->name, "read", ranges_json(&user->read), "write",
-                                               ranges_json(&user->write), "snapshots", user->snapshots, "monitor", user->monitor, "serial",
-                                               user->serial[0] ? user->serial : NULL));
+        json_t *object = json_pack("{s:s, s:o, s:o, s:b, s:b, s:s?}", "name", user->name, "read", ranges_json(&user->read), "write", ranges_json(&user->write),
+                                   "snapshots", user->snapshots, "monitor", user->monitor, "serial", user->serial[0] ? user->serial : NULL);
+        if (user->names.count) {
+            json_object_set_new(object, "names", patterns_json(&user->names));
+            json_object_set_new(object, "quota", user->quota == CONFIG_QUOTA_ALL ? json_null() : output_json_number(user->quota));
+            json_object_set_new(object, "max_names", output_json_number(user->max_names));
+        }
+        if (user->read_names.count)
+            json_object_set_new(object, "read_names", patterns_json(&user->read_names));
+        json_array_append_new(users, object);
     }
     return users;
 }

@@ -47,9 +47,9 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
         const struct mcomp_region_info *info = &directory->entries[i].info;
         if (directory->entries[i].state != REGION_IN_USE)
             continue;
-        if (strcmp(info->name, name) == 0)
+        if (region_names_are_equal(info->name, name))
             add_range_if_inside(needed, info->address, info->bytes, part->location.address, part->length);
-        else if (part->whole_structure && region_part_number(info, base_name) && strcmp(base_name, name) == 0)
+        else if (part->whole_structure && region_part_number(info, base_name) && region_names_are_equal(base_name, name))
             add_range_if_inside(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }

@@ -23,6 +23,7 @@
 #include "cli/structures/value.h"
 #include "client/structures/jobs.h"
 #include "client/structures/wait.h"
+#include "core/regions/format.h"
 
 #define QUEUES_MAX 64u
 #define NS_PER_S UINT64_C(1000000000)
@@ -317,7 +318,7 @@ static enum cli_exit split_names(struct work *work)
         if (!name[0] || work->queue_count == QUEUES_MAX)
             return cli_quit(work->cli, CLI_USAGE, "give 1 to %u names of queues, separated by commas", QUEUES_MAX);
         for (size_t i = 0; i < work->queue_count; i++)
-            if (strcmp(work->names[i], name) == 0)
+            if (region_names_are_equal(work->names[i], name))
                 return cli_quit(work->cli, CLI_USAGE, "queue %s is given twice: give it once", name);
         work->names[work->queue_count++] = name;
     }

@@ -74,7 +74,7 @@ static size_t find_first_region(const struct region_directory *directory, const 
 static bool is_refusal_of(const char *refusal, const char *region)
 {
     size_t length = strlen(region);
-    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':';
+    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
 }
 
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
