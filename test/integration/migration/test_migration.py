@@ -9,6 +9,7 @@ import unittest
 
 from lib import case, txn, wire
 from lib.grid import Grid
+from lib.names import RELOADED
 from lib.snapshots import crc32c, directory, files, take
 from lib.waiting import idle, wait_until
 
@@ -469,12 +470,15 @@ class Policy(MigrationTestCase):
                 self.assertFalse([region for region in self.regions().values() for address in raw if 0 <= address - region["address"] < region["length"]])
 
     def test_a_target_has_the_same_rights(self):
-        self.start(nodes=2, tls=True, start=False)
+        self.start(nodes=2, tls=True)
+        part = self.create("dict/d", blocked=False)  # before there are users, whose ranges a new region would avoid
         users = {'user "ana"': 'read = "0..1536KiB, 8MiB..12MiB, 20MiB..24MiB"  write = "0..1536KiB, 10MiB..12MiB, 20MiB..24MiB"',
                  'user "bo"': 'read = "11MiB..12MiB"'}
         self.grid.write_config(**users)
-        self.grid.start()
-        self.fill("dict/d", self.create("dict/d", blocked=False))
+        for server in self.grid.servers.values():
+            server.kill(signal.SIGHUP)
+        wait_until(lambda: all(RELOADED in server.log() for server in self.grid.servers.values()), what="the servers to reload mcomp.cfg")
+        self.fill("dict/d", part)
         part = self.open("dict/d")
         self.assertEqual((part["address"], part["length"]), (20 * MIB, 4 * MIB))
         self.assertIn("same rights", self.status(1)["migration"]["problem"])
