@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/data/quota_output.h"
 #include "cli/data/region_output.h"
 #include "cli/output/output.h"
 #include "client/end_use.h"
@@ -23,28 +24,70 @@ static const struct arg_spec name_operands[] = {
 
 /* ---- list ---- */
 
-static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *unused UNUSED)
+struct list_settings {
+    const char *user;
+};
+
+static const struct arg_spec list_options[] = {
+    {.name = "user", .kind = ARG_TEXT, .value = "NAME", .offset = offsetof(struct list_settings, user),
+     .help = "only the regions that match this user's names or\nread_names, and its quota"},
+};
+
+/** Removes the regions that match none of the user's patterns. Returns how many are left. */
+static size_t keep_matching(struct mcomp_region_info *list, size_t count, const struct user_quota *quota)
 {
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (quota_get_access(quota, list[i].name))
+            list[kept++] = list[i];
+    }
+    return kept;
+}
+
+/** Prints the regions and the quota of `user`. If that is NULL, prints all regions, and the caller's quota if it has one. Reorders `list`. */
+static enum cli_exit print_list(const struct cli *cli, struct mcomp *grid, struct mcomp_region_info *list, size_t count, const char *user)
+{
+    struct quota_report own, requested = {0};
+    struct mcomp_error error;
+    uint32_t timeout_ms = cli_timeout_ms(cli);
+    if (quota_report_fetch_own(grid, &own, timeout_ms, &error) != MCOMP_OK ||
+        (user && quota_report_fetch(grid, user, &requested, timeout_ms, &error) != MCOMP_OK)) {
+        quota_report_free(&own);
+        return cli_fail(cli, &error, false);
+    }
+    const struct user_quota *quota = requested.count ? requested.users : own.count ? own.users : NULL;
+    if (requested.count)
+        count = keep_matching(list, count, quota);
+    if (requested.count && own.count && strcmp(quota->user, own.users->user) != 0)
+        cli_message(cli, "warning: the list has only the regions that user %s may see", own.users->user);
+    struct structure *structures = structure_inspect_all(grid, list, count, timeout_ms);
+    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid), quota) :
+                                      cli_quit(cli, CLI_FAILED, "out of memory");
+    free(structures);
+    quota_report_free(&requested);
+    quota_report_free(&own);
+    return code;
+}
+
+static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct list_settings *settings = opaque;
     struct mcomp_region_info *list = NULL;
     struct mcomp_error error;
     uint32_t timeout_ms = cli_timeout_ms(cli);
     size_t capacity = 0, count = 0;
     enum mcomp_status status = MCOMP_OK;
+    if (settings->user && !settings->user[0])
+        return cli_quit(cli, CLI_USAGE, "--user: the name is empty");
     do { /* Retry if regions were added in the meantime. */
         capacity = count;
         free(list);
         list = calloc(capacity + 1, sizeof *list);
         if (!list)
-        return cli_quit(cli, CLI_FAILED, "out of memory");
+            return cli_quit(cli, CLI_FAILED, "out of memory");
         status = mcomp_region_list(grid, list, capacity, &count, timeout_ms, &error);
-        } while (status == MCOMP_OK && count > capacity);
-    if (status != MCOMP_OK) {
-        free(list);
-        return cli_fail(cli, &error, false);
-    }
-    struct structure *structures = structure_inspect_all(grid, list, count, timeout_ms);
-    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
-    free(structures);
+    } while (status == MCOMP_OK && count > capacity);
+    enum cli_exit code = status == MCOMP_OK ? print_list(cli, grid, list, count, settings->user) : cli_fail(cli, &error, false);
     free(list);
     return code;
 }
@@ -54,9 +97,12 @@ const struct command command_region_list = {
     .summary = "list the named parts of the grid",
     .description = "List all regions, ordered by address: ranges of the grid that have a name. A\n"
                    "region may hold an array, whose type and shape are then shown, or a dictionary,\n"
-                   "a cache, a job queue or a log, whose entry count and usage are shown.",
+                   "a cache, a job queue or a log, whose entry count and usage are shown.\n"
+                   "A user with rights by name sees its own regions, and its quota.",
     .examples = "  mcomp region list\n"
                 "  mcomp --json region list | jq -r '.regions[].name'",
+    .options = ARG_TABLE(list_options),
+    .settings_bytes = sizeof(struct list_settings),
     .run_on_grid = run_list,
     .sessions = 1,
 };

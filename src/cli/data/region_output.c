@@ -8,16 +8,18 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/units.h"
+#include "cli/data/quota_output.h"
 #include "cli/output/output.h"
 #include "core/regions/format.h"
 
 #define ARRAY_BYTES 224u
 
-enum { COLUMN_NAME, COLUMN_ADDRESS, COLUMN_SIZE, COLUMN_NODES, COLUMN_HOLDS, COLUMN_CREATED, COLUMNS };
+enum { COLUMN_NAME, COLUMN_ADDRESS, COLUMN_SIZE, COLUMN_NODES, COLUMN_HOLDS, COLUMN_CREATED, COLUMN_ACCESS, COLUMNS };
 
 static const struct table_column columns[COLUMNS] = {
     [COLUMN_NAME] = {"NAME", false, 0},   [COLUMN_ADDRESS] = {"ADDRESS", true, 0}, [COLUMN_SIZE] = {"SIZE", true, 0},
     [COLUMN_NODES] = {"NODES", false, 1}, [COLUMN_HOLDS] = {"HOLDS", false, 0},    [COLUMN_CREATED] = {"CREATED", false, 2},
+    [COLUMN_ACCESS] = {"ACCESS", false, 0},
 };
 
 /** A row of the region table. All regions of a multi-node dictionary share one row. */
@@ -99,7 +101,7 @@ static void format_node_list(const struct region_summary *summary, char *text, s
     }
 }
 
-static bool fill_row(struct table *table, const struct region_summary *summary)
+static bool fill_row(struct table *table, const struct region_summary *summary, const struct user_quota *quota)
 {
     const struct mcomp_region_info *info = &summary->info;
     char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES];
@@ -113,6 +115,10 @@ static bool fill_row(struct table *table, const struct region_summary *summary)
     snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
              info->type[0] ? format_array(info, text) : structure_format_summary(&summary->structure, held));
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
+    if (quota) {
+        const char *access = quota_get_access(quota, info->name);
+        snprintf(row[COLUMN_ACCESS].text, TABLE_CELL_BYTES, "%s", access ? access : "not by name");
+    }
     return true;
 }
 
@@ -131,20 +137,35 @@ static json_t *region_json(const struct mcomp_region_info *info, const struct st
                      "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null());
 }
 
-enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
-                                uint64_t segment_size)
+static json_t *list_json(const struct mcomp_region_info *list, const struct structure *structures, size_t count, uint64_t segment_size,
+                         const struct user_quota *quota)
 {
-    if (cli->json) {
-        json_t *array = json_array();
-        for (size_t i = 0; i < count; i++)
-            json_array_append_new(array, region_json(&list[i], &structures[i], segment_size));
-        return cli_json_done(cli, output_json(json_pack("{s:o}", "regions", array)));
+    json_t *array = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_t *region = region_json(&list[i], &structures[i], segment_size);
+        if (quota)
+            json_object_set_new(region, "access", json_pack("s?", quota_get_access(quota, list[i].name)));
+        json_array_append_new(array, region);
     }
-    if (count == 0) {
+    return quota ? json_pack("{s:o, s:o}", "regions", array, "quota", quota_json(quota)) : json_pack("{s:o}", "regions", array);
+}
+
+static void print_empty_list(const struct user_quota *quota)
+{
+    if (!quota)
         puts("The grid has no regions: 'mcomp region create NAME SIZE' creates the first.");
-        return CLI_DONE;
-    }
-    struct table table = {.columns = columns, .column_count = COLUMNS};
+    else if (user_quota_has_patterns(quota))
+        printf("No region matches the patterns of user %s.\n", quota->user);
+    else
+        printf("User %s has neither names nor read_names. 'mcomp config check' shows its rights by range.\n", quota->user);
+}
+
+enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
+                                uint64_t segment_size, const struct user_quota *quota)
+{
+    if (cli->json)
+        return cli_json_done(cli, output_json(list_json(list, structures, count, segment_size, quota)));
+    struct table table = {.columns = columns, .column_count = quota ? COLUMNS : COLUMN_ACCESS};
     bool filled = true;
     for (size_t i = 0; i < count && filled; i++) {
         struct region_summary summary = {.info = list[i], .structure = structures[i]};
@@ -153,9 +174,17 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
             continue;
         mark_nodes(&summary, &list[i], segment_size);
         add_parts(&summary, list, structures, count, segment_size);
-        filled = fill_row(&table, &summary);
+        filled = fill_row(&table, &summary, quota);
     }
-    return cli_print_table(cli, &table, filled) ? CLI_DONE : CLI_FAILED;
+    if (count == 0)
+        print_empty_list(quota);
+    else if (!cli_print_table(cli, &table, filled))
+        return CLI_FAILED;
+    if (quota && user_quota_has_patterns(quota)) {
+        putchar('\n');
+        quota_print(quota);
+    }
+    return CLI_DONE;
 }
 
 enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
