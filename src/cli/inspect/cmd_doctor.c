@@ -11,13 +11,16 @@
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/disks_check.h"
+#include "cli/admin/names_check.h"
 #include "cli/commands.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth_check.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/structure_check.h"
+#include "client/admin/quotas.h"
 #include "client/conn/discover_snapd.h"
+#include "config/patterns.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
 #include "storage/snapshot/file.h"
@@ -30,6 +33,7 @@
 #define RETURNED_NS (UINT64_C(86400) * NS_OF_S) /* so long, it is told that a node came back without its last writes */
 #define WARN_S (30u * 86400u)             /* before a certificate ends */
 #define OTHER_FILES 64u                   /* that a server needs besides connections */
+#define RELOAD_TEXT "send the servers SIGHUP if only users have changed, or else restart them"
 
 struct doctor {
     const struct cli *cli;
@@ -59,6 +63,7 @@ struct patient {
     uint64_t oplog_dropped;         /* lines of its operation log */
     uint64_t delay_ns;              /* for which its server did not get the processor */
     enum mcomp_restore_state restore_state;
+    bool lacks_names;               /* its server is too old for rights by name */
     uint64_t asked_ns, answered_ns; /* by our clock, since 1970 */
     exchange_response *round;       /* owned; what its snapshot process says; NULL: nothing */
     char snapshot_problem[ERR_TEXT_BYTES];
@@ -120,6 +125,7 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
         patient->oplog_dropped = status.oplog_dropped;
         patient->restore_state = status.restore_state;
     }
+    patient->lacks_names = patient->security.secure && !is_denied(patient) && quota_is_unimplemented(doctor->grid, patient->node, timeout_ms);
     growth_query(doctor->grid, patient->node, &doctor->growth[patient->node], timeout_ms);
     if (mcomp_node_delay(doctor->grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
         patient->delay_ns = 0;
@@ -187,6 +193,20 @@ static bool has_file(const struct patient *patient, const struct config *file)
     return theirs == file->hash || theirs == file->hash_0_1;
 }
 
+/** Compares the nodes' settings with each other, for want of a file. Different versions may compute different hashes of the same settings. */
+static void check_same_rights(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    const struct patient *first = NULL;
+    for (const struct patient *patient = patients; patient < patients + count; patient++) {
+        if (patient->status != MCOMP_OK || !patient->security.secure)
+            continue;
+        first = first ? first : patient;
+        if (strcmp(patient->server, first->server) == 0 && patient->diagnosis.config_hash != first->diagnosis.config_hash)
+            find_at(doctor, patient->node, GRADE_BAD, "configuration", "node %" PRIu32 " runs with a different mcomp.cfg than node %" PRIu32 ", so users may "
+                    "have different rights there: copy one file to all machines, and " RELOAD_TEXT, patient->node, first->node);
+    }
+}
+
 /** A client's file may be another one than the nodes', with the addresses that the client sees: outside of containers, or behind port forwarding. */
 static void check_configuration(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
@@ -195,8 +215,10 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
     const struct patient *first = NULL;
     uint32_t other = 0;
     bool alike = true;
-    if (doctor->cli->connect) /* there is no file to compare */
+    if (doctor->cli->connect) {
+        check_same_rights(doctor, patients, count);
         return;
+    }
     if (config_load(&ours, doctor->cli->config_path, NULL, &err) != MCOMP_OK) {
         find(doctor, GRADE_BAD, "configuration", "no server would start with this: %s", err.text);
         return;
@@ -213,13 +235,13 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
     else if (alike)
         find(doctor, GRADE_HINT, "configuration",
              "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is for servers, copy it to all machines and "
-             "restart them; if only clients use it, all is well",
-             ours.path);
+             "%s; if only clients use it, all is well",
+             ours.path, ours.security.on ? RELOAD_TEXT : "restart them");
     for (uint32_t i = 0; i < count && !alike; i++)
         if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
             find_at(doctor, i, GRADE_BAD, "configuration",
-                 "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and restart the server",
-                 i, ours.path);
+                 "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
+                 i, ours.path, ours.security.on ? RELOAD_TEXT : "restart the server");
     config_free(&ours);
 }
 
@@ -629,7 +651,27 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         find(doctor, GRADE_HINT, "snapshots", "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
 }
 
-/* ---- dictionaries and queues ---- */
+/* ---- names, dictionaries and queues ---- */
+
+static bool is_serving(const struct patient *patient)
+{
+    return (patient->status == MCOMP_OK || is_denied(patient)) && patient->restore_state == MCOMP_RESTORE_STATE_NONE;
+}
+
+/** Returns false if some regions may be hidden from this user. */
+static bool check_names(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    struct names_survey survey = {.is_directory_up = is_serving(&patients[doctor->config->nodes - 1])};
+    struct config file;
+    struct err ignored;
+    for (uint32_t i = 0; i < count; i++)
+        survey.old_servers.has[i] = patients[i].lacks_names;
+    if (!doctor->cli->connect && doctor->config->security.on && config_load(&file, doctor->cli->config_path, NULL, &ignored) == MCOMP_OK) {
+        survey.file_has_patterns = config_has_patterns(&file);
+        config_free(&file);
+    }
+    return names_check(&doctor->findings, doctor->grid, &survey, cli_timeout_ms(doctor->cli));
+}
 
 static void take_structure(void *arg, enum structure_grade grade, const char *check, const char *text)
 {
@@ -638,15 +680,15 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
 }
 
 /** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
-static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count, bool sees_all_regions)
 {
     for (uint32_t i = 0; i < count; i++)
-        if ((patients[i].status != MCOMP_OK && !is_denied(&patients[i])) || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
+        if (!is_serving(&patients[i]))
             return;
     const char *refusals[GRID_NODES_MAX] = {NULL};
     for (uint32_t i = 0; i < count; i++)
         refusals[i] = doctor->growth[i].problem[0] ? doctor->growth[i].problem : NULL;
-    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, cli_timeout_ms(doctor->cli), take_structure, doctor);
+    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, sees_all_regions, cli_timeout_ms(doctor->cli), take_structure, doctor);
 }
 
 /* ---- the command ---- */
@@ -673,7 +715,7 @@ static enum cli_exit examine(struct doctor *doctor)
         check_oplog(doctor, &patients[i]);
     check_network(doctor, patients, count);
     check_snapshots(doctor, patients, count);
-    check_structures(doctor, patients, count);
+    check_structures(doctor, patients, count, check_names(doctor, patients, count));
     for (uint32_t i = 0; i < count; i++)
         mcomp__snapshot__v1__response__free_unpacked(patients[i].round, NULL);
     return findings_print(&doctor->findings, doctor->cli);
@@ -708,8 +750,8 @@ const struct command command_doctor = {
                    "mcomp.cfg, clocks, shared memory, huge pages, limits, lost memory, copies,\n"
                    "journals, operation logs, the network between all nodes, the snapshot\n"
                    "processes and their folder, the last snapshot, added nodes, migrations, old\n"
-                   "clients, free memory, and whether dictionaries, queues and logs are damaged,\n"
-                   "cannot grow, or have failed jobs.\n"
+                   "clients, quotas, the region directory, free memory, and whether dictionaries,\n"
+                   "queues and logs are damaged, cannot grow, or have failed jobs.\n"
                    "Exits 1 if a check finds a problem; hints alone do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",

@@ -29,6 +29,7 @@ struct shortage {
     uint8_t percent; /* 0 if all parts have space, or can grow. */
     bool is_queue, is_part, has_refused;
     bool lacks_rights; /* There is free memory, but users have other rights to it. */
+    bool lacks_quota;  /* A user's quota or max_names is used up. */
 };
 
 /** The memory of a dictionary or queue, summed over its parts. */
@@ -46,6 +47,7 @@ struct checker {
     const char *const *refusals; /* By node; see structure_check(). */
     struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
     struct footprint *footprint; /* Owned. Indexed like `shortage`. */
+    bool sees_all_regions;       /* Otherwise gaps in the directory may belong to hidden regions. */
     bool has_growing_structures; /* There is a queue, or a dictionary that is not a cache. */
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
@@ -85,7 +87,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     const enum config_migration mode = checker->capacity.mode;
     unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
-    if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT)
+    if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT || !checker->sees_all_regions)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
@@ -93,7 +95,8 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool has_refused = refusal != NULL, is_named = is_refusal_of(refusal, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may be out of date. */
     bool lacks_rights = is_named && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
-    bool is_stuck = lacks_rights || (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
+    bool lacks_quota = is_named && strstr(refusal, " its quota of ");
+    bool is_stuck = lacks_rights || lacks_quota || (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
     if (status != MCOMP_OK || (max_bytes >= next_bytes && !is_stuck))
@@ -108,6 +111,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
     shortage->lacks_rights |= lacks_rights;
+    shortage->lacks_quota |= lacks_quota;
     return MCOMP_OK;
 }
 
@@ -126,8 +130,10 @@ static void report_shortages(struct checker *checker, const struct region_direct
                shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY, "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
                directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
                mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon",
-               shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT "; give its users more addresses in mcomp.cfg"
-                                      : remedy);
+               shortage->lacks_quota    ? "at its last attempt, the server found a quota used up; raise the user's quota or max_names in mcomp.cfg"
+               : shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT "; give its users more addresses in mcomp.cfg, "
+                                          "or names in place of ranges"
+                                        : remedy);
     }
 }
 
@@ -226,10 +232,22 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, uint32_t timeout_ms,
+/** Reports one line for each kind of structure that has no problems. */
+static void report_healthy(struct checker *checker)
+{
+    for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++) {
+        if (checker->count[kind] && !checker->problems[kind])
+            report(checker, STRUCTURE_GRADE_OK, kind, "%" PRIu32 "%s, undamaged%s%s", checker->count[kind],
+                   checker->sees_all_regions ? "" : " that this user may see",
+                   checker->sees_all_regions && kind != STRUCTURE_LOG ? " and with free space" : "", kind == STRUCTURE_QUEUE ? ", and no job has failed" : "");
+    }
+}
+
+void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, bool sees_all_regions, uint32_t timeout_ms,
                      structure_report_fn *report_finding, void *arg)
 {
-    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .refusals = refusals};
+    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .refusals = refusals,
+                              .sees_all_regions = sees_all_regions};
     struct region_directory directory;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
@@ -264,20 +282,13 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     bool has_any_refused = false;
     for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
         has_any_refused |= refusals[node] != NULL;
-    if (!is_unreachable && checker.has_growing_structures)
+    if (!is_unreachable && sees_all_regions && checker.has_growing_structures)
         capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
-    if (!is_unreachable && (has_any_refused || capacity_is_short(&checker.capacity)))
+    if (!is_unreachable && sees_all_regions && (has_any_refused || capacity_is_short(&checker.capacity)))
         report_sparse_structures(&checker, &directory);
     free(checker.shortage);
     free(checker.footprint);
     region_directory_free(&directory);
-    if (is_unreachable)
-        return;
-    if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
-        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with free space", checker.count[STRUCTURE_DICTIONARY]);
-    if (checker.count[STRUCTURE_QUEUE] && !checker.problems[STRUCTURE_QUEUE])
-        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with free space, and no job has failed",
-               checker.count[STRUCTURE_QUEUE]);
-    if (checker.count[STRUCTURE_LOG] && !checker.problems[STRUCTURE_LOG])
-        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
+    if (!is_unreachable)
+        report_healthy(&checker);
 }
