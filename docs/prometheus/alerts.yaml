@@ -129,6 +129,28 @@ groups:
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of {{ $labels.grid }} is free for dictionaries and queues to grow into"
           description: "Add a node before they refuse entries, or drop regions: docs/run/growing.md."
+      - alert: McompQuotaNearlyUsed
+        expr: |
+          max by (grid, user) ((mcomp_quota_used_bytes / mcomp_quota_bytes >= 0.8 or mcomp_quota_used_names / mcomp_quota_names >= 0.8)
+            * on (instance) group_left (grid) mcomp_info)
+        for: 5m # a migration may count twice for a while
+        labels: { severity: warning }
+        annotations:
+          summary: "User {{ $labels.user }} of {{ $labels.grid }} uses {{ $value | humanizePercentage }} of its quota or max_names"
+          description: "mcomp region list --user {{ $labels.user }} shows its regions. Raise the setting in mcomp.cfg and reload, or drop some."
+      - alert: McompDirectoryNearlyFull
+        expr: max by (grid) ((mcomp_directory_used_entries / mcomp_directory_entries >= 0.8) * on (instance) group_left (grid) mcomp_info)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the entries in the region directory of {{ $labels.grid }} are in use"
+          description: "When it is full, nobody can create a dictionary, queue, log or lock. Drop regions; mcomp doctor has the details."
+      - alert: McompRegionsSuspect
+        expr: max by (grid) ((mcomp_directory_suspect_entries > 0) * on (instance) group_left (grid) mcomp_info)
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} regions of {{ $labels.grid }} are suspect since a recovery, and their users cannot access them"
+          description: "mcomp doctor names them. Inspect each, and run mcomp region trust or mcomp region drop."
       - alert: McompNodeNotJoined
         expr: max by (grid) ((mcomp_join_blocked > 0 unless on (job) ALERTS{alertname="McompNodeDown"}) * on (instance) group_left (grid) mcomp_info)
         for: 15m
@@ -182,7 +204,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.name }} is full and refuses new entries"
-          description: "The grid has no space for it to grow. Add a node, or drop regions; mcomp doctor has the details."
+          description: "The grid has no space for it to grow, or its user's quota is used up. Add a node, or drop regions; mcomp doctor has the details."
       - alert: McompDictionaryDamaged
         expr: |
           (mcomp_structure_damaged > 0) * on (job, address) group_left (name) max by (job, address, name) (mcomp_region_info)

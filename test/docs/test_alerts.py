@@ -217,6 +217,18 @@ class Alerts(unittest.TestCase):
         servers[2].series['mcomp_region_info|address="0x20",name="dict/sessions"'] = 1
         self.check(servers, {15: (), 40: ("McompGridNearlyFull",), 80: ("McompDictionaryFull",)})
 
+    def test_a_quota_is_nearly_used(self):
+        servers = grid()
+        for user, limit, used_bytes, used_names in (("shop", 1000, then(100, 800, 40), 1), ("bank", "Inf " * MINUTES, 1e12, then(1, 79, 60, 80))):
+            figures = {"bytes": limit, "used_bytes": used_bytes, "names": 100, "used_names": used_names}
+            servers[2].series |= {f'mcomp_quota_{name}|user="{user}"': value for name, value in figures.items()}
+        self.check(servers, {15: (), 22: (), 30: ("McompQuotaNearlyUsed",), 50: (), 70: ("McompQuotaNearlyUsed",)})
+
+    def test_the_directory_fills_up_or_has_suspect_entries(self):
+        servers = grid()
+        servers[2].set(directory_entries=1008, directory_used_entries=then(800, 810, 40), directory_suspect_entries=then(0, 0, 60, 2))
+        self.check(servers, {15: (), 30: ("McompDirectoryNearlyFull",), 50: (), 70: ("McompRegionsSuspect",)})
+
     def test_a_node_cannot_join(self):
         servers = grid()
         for server in servers:

@@ -8,6 +8,9 @@ CONDITIONAL_METRICS = {
     "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
     # on the node with the region directory
     "mcomp_capacity_bytes", "mcomp_capacity_free_bytes",
+    "mcomp_directory_entries", "mcomp_directory_used_entries", "mcomp_directory_suspect_entries",
+    # there, if users have names; checked by test_names_tools.py
+    "mcomp_quota_bytes", "mcomp_quota_used_bytes", "mcomp_quota_names", "mcomp_quota_used_names",
     # with copies = 2
     "mcomp_serves", "mcomp_copies", "mcomp_copy_filled_bytes",
     # with a journal; checked by test_journal.py

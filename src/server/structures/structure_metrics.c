@@ -7,6 +7,7 @@
 
 #include "core/regions/directory.h"
 #include "core/regions/place.h"
+#include "server/names/quota_metrics.h"
 
 /* ---- names ---- */
 
@@ -41,10 +42,15 @@ static void write_names(FILE *out, const struct node *node)
     const struct executor executor = {.node = node, .may_sleep = true};
     struct region_directory directory;
     struct err err;
-    if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size ||
-        region_directory_read(&directory, &source, &err) != MCOMP_OK)
+    if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size)
+        return;
+    enum mcomp_status status = region_directory_read(&directory, &source, &err);
+    if (status == MCOMP_NOT_FOUND) /* nothing has been created yet */
+        quota_metrics_put(out, &(struct region_directory){.header.slots = region_default_slots(node->size)});
+    if (status != MCOMP_OK)
         return;
     write_capacity(out, node->config, &directory);
+    quota_metrics_put(out, &directory);
     fputs("# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n", out);
     for (size_t i = 0; i < directory.count; i++) {
         const struct region_entry *entry = &directory.entries[i];
