@@ -16,7 +16,8 @@
 #define FAILURE "{\"error\"" /* start of an error document in --json output */
 
 static const struct list_endpoint lists[] = {
-    {.path = "/api/regions", .word = {"region", "list"}, .kept_members = " name address_str length_str type shape structure part_of ", .cache_ms = 3000},
+    {.path = "/api/regions", .word = {"region", "list"}, .kept_members = " name address_str length_str type shape structure part_of access ",
+     .cache_ms = 3000},
     {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
     {.path = "/api/status", .word = {"status"}, .kept_members = " node state copies journal disks uptime_ms join_text migration ", .cache_ms = 2000},

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/regions/format.h"
+
 #define RUNS_MAX 512u
 #define TIMEOUT_MS 1000u
 
@@ -124,21 +126,53 @@ enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_para
 
 /* ---- bytes ---- */
 
-/** Reads pages of one node in one request, or one by one if the user may not read all of them. Skips the node in *unreachable, and stores `node` there if it
- *  does not respond. */
-static void read_pages(struct mcomp *grid, uint64_t first, uint64_t count, uint32_t node, uint32_t *unreachable, uint8_t *to)
+/** The state of one request for pages. */
+struct page_reader {
+    struct mcomp *grid;
+    uint32_t unreachable;             /* a node that did not respond, and is skipped */
+    struct mcomp_region_info *region; /* owned; listed when the first page is denied */
+    size_t regions;
+};
+
+/** Reads the parts of a page that are inside regions, and zeroes the rest. Rights by name stop at a region's last byte, which may be within a page.
+ *  Errors: PERMISSION_DENIED if the page has no region that the user may see; those of mcomp_read(). */
+static enum mcomp_status read_regions_in_page(struct page_reader *reader, uint64_t address, uint8_t *page)
 {
+    enum mcomp_status code = MCOMP_PERMISSION_DENIED;
+    if (!reader->region) {
+        reader->region = calloc(REGION_SLOTS_MAX, sizeof *reader->region);
+        if (!reader->region || mcomp_region_list(reader->grid, reader->region, REGION_SLOTS_MAX, &reader->regions, TIMEOUT_MS, NULL) != MCOMP_OK)
+            reader->regions = 0;
+    }
+    memset(page, 0, MCOMP_PAGE_BYTES);
+    for (size_t i = 0; i < reader->regions && i < REGION_SLOTS_MAX; i++) {
+        const struct mcomp_region_info *region = &reader->region[i];
+        uint64_t from = region->address > address ? region->address : address, end = region->address + region->bytes;
+        end = end < address + MCOMP_PAGE_BYTES ? end : address + MCOMP_PAGE_BYTES;
+        if (from < end && (code = mcomp_read(reader->grid, from, page + (from - address), end - from, TIMEOUT_MS, NULL)) != MCOMP_OK)
+            break;
+    }
+    return code;
+}
+
+/** Reads pages of one node in one request, or one by one if the user may not read all of them. */
+static void read_pages(struct page_reader *reader, uint64_t first, uint64_t count, uint32_t node, uint8_t *to)
+{
+    struct mcomp *grid = reader->grid;
     uint8_t *bytes = malloc(count * MCOMP_PAGE_BYTES);
     enum mcomp_status code = MCOMP_UNAVAILABLE;
-    if (bytes && node != *unreachable)
+    if (bytes && node != reader->unreachable)
         code = mcomp_read(grid, first * MCOMP_PAGE_BYTES, bytes, count * MCOMP_PAGE_BYTES, TIMEOUT_MS, NULL);
     const bool is_denied = code == MCOMP_PERMISSION_DENIED && count > 1;
     for (uint64_t i = 0; i < count; i++, to += 1 + MCOMP_PAGE_BYTES) {
-        if (is_denied && node != *unreachable)
+        if (is_denied && node != reader->unreachable)
             code = mcomp_read(grid, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES, TIMEOUT_MS, NULL);
+        const bool is_partial = code == MCOMP_PERMISSION_DENIED;
+        if (is_partial)
+            code = read_regions_in_page(reader, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES);
         if (code == MCOMP_UNAVAILABLE || code == MCOMP_DEADLINE_EXCEEDED)
-            *unreachable = node;
-        to[0] = code == MCOMP_OK;
+            reader->unreachable = node;
+        to[0] = code != MCOMP_OK ? PAGE_UNKNOWN : is_partial ? PAGE_REGIONS_READ : PAGE_READ;
         if (code == MCOMP_OK)
             memcpy(to + 1, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES);
         else
@@ -151,7 +185,7 @@ enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct
 {
     uint64_t all = mcomp_total_size(grid) / MCOMP_PAGE_BYTES, node_pages = mcomp_segment_size(grid) / MCOMP_PAGE_BYTES, first, count;
     const size_t capacity = (size_t)MEMORY_PAGES_MAX * (1 + MCOMP_PAGE_BYTES);
-    uint32_t unreachable = UINT32_MAX;
+    struct page_reader reader = {.grid = grid, .unreachable = UINT32_MAX};
     *response = (struct web_response){.code = 200, .text = malloc(capacity)};
     if (!response->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -159,13 +193,15 @@ enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct
         if (!pages || !parse_range(&pages, &first, &count, &more) || first >= all || count > all - first ||
             count > (capacity - response->bytes) / (1 + MCOMP_PAGE_BYTES)) {
             free(response->text);
+            free(reader.region);
             return err_set(err, MCOMP_INVALID_ARGUMENT, "pages: use FIRST-LAST,... with at most %u pages of the grid", MEMORY_PAGES_MAX);
         }
         for (uint64_t part; count; first += part, count -= part) {
             part = node_pages - first % node_pages < count ? node_pages - first % node_pages : count;
-            read_pages(grid, first, part, (uint32_t)(first / node_pages), &unreachable, (uint8_t *)response->text + response->bytes);
+            read_pages(&reader, first, part, (uint32_t)(first / node_pages), (uint8_t *)response->text + response->bytes);
             response->bytes += part * (1 + MCOMP_PAGE_BYTES);
         }
     }
+    free(reader.region);
     return MCOMP_OK;
 }

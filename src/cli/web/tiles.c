@@ -9,10 +9,12 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/parallel.h"
+#include "core/regions/format.h"
 
 #define FRESH_NS UINT64_C(900000000)
 #define RETRY_NS UINT64_C(3000000000) /* delay before retrying an unreachable node */
 #define DENIED_NS UINT64_C(15000000000) /* delay before retrying a tile that the user may not read */
+#define REGIONS_FRESH_NS UINT64_C(3000000000)
 #define REQUEST_MAX_NS UINT64_C(5000000) /* cap on the cost charged for a request; anything longer is a network delay or a stall */
 #define COST_FACTOR 100u                      /* after polling a node, wait for this multiple of the cost */
 #define TIMEOUT_MS 1000u
@@ -30,6 +32,8 @@ struct tile {
     uint64_t last_used;     /* value of the cache's lru_clock at the last use */
     uint64_t fetched_ns;    /* time of the last fetch, or 0 if there was none */
     bool is_denied;         /* the last request failed with PERMISSION_DENIED */
+    uint64_t partial_ns;    /* with is_denied: time of the last fetch of the cells inside regions, or 0 */
+    bool is_readable[TILE_CELLS]; /* with is_denied: the cells that this fetch got */
     uint32_t now_s;         /* the node's wall clock at the last fetch */
     uint64_t writes[TILE_CELLS];
     float rate[TILE_CELLS]; /* writes per second between the last two fetches */
@@ -49,6 +53,7 @@ void tile_cache_close(struct tile_cache *tiles)
     for (unsigned i = 0; i < TILES_CACHED; i++)
         free(tiles->tile[i]);
     free(tiles->node);
+    free(tiles->region);
     pthread_mutex_destroy(&tiles->lock);
 }
 
@@ -89,16 +94,22 @@ struct node_fetch {
     uint64_t cost_ns; /* time charged to the node for the requests so far */
 };
 
+/** `seconds` is the age of the cell's previous figures, or 0 if it has none. */
+static void update_cell(struct tile *tile, uint32_t i, const struct mcomp_map_cell *cell, float seconds)
+{
+    tile->rate[i] = seconds > 0 && cell->writes >= tile->writes[i] ? (float)(cell->writes - tile->writes[i]) / seconds : 0;
+    tile->writes[i] = cell->writes;
+    tile->last_write_s[i] = cell->last_write_s;
+    tile->pages_changed[i] = cell->pages_changed;
+}
+
 static void update_tile(struct tile *tile, const struct mcomp_map_cell *cells, uint32_t count, uint32_t now_s, uint64_t now_ns)
 {
     float seconds = tile->fetched_ns && !tile->is_denied ? (float)(now_ns - tile->fetched_ns) / 1e9f : 0;
-    for (uint32_t i = 0; i < count; i++) {
-        tile->rate[i] = seconds > 0 && cells[i].writes >= tile->writes[i] ? (float)(cells[i].writes - tile->writes[i]) / seconds : 0;
-        tile->writes[i] = cells[i].writes;
-        tile->last_write_s[i] = cells[i].last_write_s;
-        tile->pages_changed[i] = cells[i].pages_changed;
-    }
+    for (uint32_t i = 0; i < count; i++)
+        update_cell(tile, i, &cells[i], seconds);
     tile->is_denied = false;
+    tile->partial_ns = 0;
     tile->now_s = now_s;
     tile->fetched_ns = now_ns;
 }
@@ -200,6 +211,76 @@ static void refresh_tiles(struct tile_cache *tiles, const struct tile_query *que
     free(fetch);
 }
 
+/* ---- tiles that the user may read only in part ---- */
+
+/** Lists the regions, unless the list is recent. Keeps the old list on failure: the nodes check the rights to each cell anyway. */
+static void refresh_regions(struct tile_cache *tiles)
+{
+    size_t count;
+    if (tiles->listed_ns && clock_mono_ns() < tiles->listed_ns + REGIONS_FRESH_NS)
+        return;
+    struct mcomp_region_info *list = calloc(REGION_SLOTS_MAX, sizeof *list);
+    if (list && mcomp_region_list(tiles->grid, list, REGION_SLOTS_MAX, &count, TIMEOUT_MS, NULL) == MCOMP_OK) {
+        free(tiles->region);
+        tiles->region = list;
+        tiles->regions = count < REGION_SLOTS_MAX ? count : REGION_SLOTS_MAX;
+    } else {
+        free(list);
+    }
+    tiles->listed_ns = clock_mono_ns();
+}
+
+/** Fetches the tile's cells that are entirely inside a region, and sets their flags in `is_fetched`. Adds the time that this takes to *cost_ns.
+ *  Errors: those of mcomp_map(). */
+static enum mcomp_status fetch_region_cells(struct tile_cache *tiles, struct tile *tile, const struct mcomp_region_info *region, bool is_fetched[TILE_CELLS],
+                                            uint64_t *cost_ns)
+{
+    const uint64_t size = tile->key.cell_bytes, node_at = tile->key.node * tiles->segment_bytes, tile_at = node_at + tile->key.number * TILE_CELLS * size;
+    const uint64_t max = size < MAP_REQUEST_BYTES_MAX ? MAP_REQUEST_BYTES_MAX / size : 1;
+    uint64_t end = (region->address + region->bytes + TILES_PAGE_BYTES - 1) / TILES_PAGE_BYTES * TILES_PAGE_BYTES;
+    end = end < node_at + tiles->segment_bytes ? end : node_at + tiles->segment_bytes;
+    uint64_t first = region->address > tile_at ? (region->address - tile_at + size - 1) / size : 0, limit = end > tile_at ? (end - tile_at) / size : 0;
+    limit = limit < TILE_CELLS ? limit : TILE_CELLS;
+    struct mcomp_map_cell cells[TILE_CELLS];
+    enum mcomp_status code = MCOMP_OK;
+    for (uint64_t count; code == MCOMP_OK && first < limit; first += count) {
+        uint64_t start_ns = clock_mono_ns();
+        count = limit - first < max ? limit - first : max;
+        code = mcomp_map(tiles->grid, tile_at + first * size, count * size, size, tile->key.since_round, cells, &tile->now_s, TIMEOUT_MS, NULL);
+        uint64_t duration_ns = clock_mono_ns() - start_ns;
+        *cost_ns += duration_ns < REQUEST_MAX_NS ? duration_ns : REQUEST_MAX_NS;
+        for (uint32_t i = (uint32_t)first; code == MCOMP_OK && i < first + count; i++) {
+            update_cell(tile, i, &cells[i - first], tile->partial_ns && tile->is_readable[i] ? (float)(start_ns - tile->partial_ns) / 1e9f : 0);
+            is_fetched[i] = true;
+        }
+    }
+    return code;
+}
+
+/** Refreshes the parts of denied tiles that are inside regions. A user with rights by name may read nothing else. */
+static void refresh_partial_tiles(struct tile_cache *tiles, struct tile **tile, unsigned count)
+{
+    const bool is_due = clock_mono_ns() >= tiles->next_partial_ns;
+    uint64_t cost_ns = 0;
+    for (unsigned i = 0; i < count; i++) {
+        if (!tile[i] || !tile[i]->is_denied || (tile[i]->partial_ns && !is_due))
+            continue;
+        struct tile_node *node = &tiles->node[tile[i]->key.node];
+        bool is_fetched[TILE_CELLS] = {false};
+        if (!node->is_unreachable)
+            refresh_regions(tiles);
+        for (size_t at = 0; at < tiles->regions && !node->is_unreachable; at++) {
+            enum mcomp_status code = fetch_region_cells(tiles, tile[i], &tiles->region[at], is_fetched, &cost_ns);
+            if (code == MCOMP_UNAVAILABLE || code == MCOMP_DEADLINE_EXCEEDED)
+                *node = (struct tile_node){.next_poll_ns = clock_mono_ns() + RETRY_NS, .is_unreachable = true};
+        }
+        memcpy(tile[i]->is_readable, is_fetched, sizeof is_fetched);
+        tile[i]->partial_ns = clock_mono_ns();
+    }
+    if (is_due)
+        tiles->next_partial_ns = clock_mono_ns() + (COST_FACTOR * cost_ns > FRESH_NS ? COST_FACTOR * cost_ns : FRESH_NS);
+}
+
 /* ---- colours ---- */
 
 static uint8_t fraction_to_shade(double share)
@@ -228,13 +309,13 @@ static uint8_t shade_cell(const struct tile *tile, unsigned cell, const struct t
 
 static void shade_tile(const struct tile_cache *tiles, const struct tile *tile, const struct tile_query *query, uint8_t *shades)
 {
-    if (!tile || !tile->fetched_ns || tile->is_denied || tiles->node[tile->key.node].is_unreachable) {
+    if (!tile || !tile->fetched_ns || tiles->node[tile->key.node].is_unreachable) {
         memset(shades, TILE_UNKNOWN, TILE_CELLS);
         return;
     }
     uint64_t at = tile->key.number * TILE_CELLS * tile->key.cell_bytes;
     for (unsigned i = 0; i < TILE_CELLS; i++, at += tile->key.cell_bytes)
-        shades[i] = at < tiles->segment_bytes ? shade_cell(tile, i, query) : TILE_OUTSIDE;
+        shades[i] = at >= tiles->segment_bytes ? TILE_OUTSIDE : tile->is_denied && !tile->is_readable[i] ? TILE_UNKNOWN : shade_cell(tile, i, query);
 }
 
 void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *query, uint8_t *shades)
@@ -254,6 +335,7 @@ void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *qu
         }
     }
     refresh_tiles(tiles, query, tile);
+    refresh_partial_tiles(tiles, tile, count);
     for (unsigned i = 0; i < count; i++)
         shade_tile(tiles, tile[i], query, shades + i * TILE_CELLS);
     pthread_mutex_unlock(&tiles->lock);

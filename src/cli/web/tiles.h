@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "mcomp_look.h"
+#include "mcomp_region.h"
 
 #define TILE_CELLS 256u
 #define TILES_CACHED 1536u
@@ -27,7 +28,7 @@ enum tile_colouring {
 #define TILE_SHADE_MAX 239u
 #define TILE_OUTSIDE 253u /* the cell is past the end of the node */
 #define TILE_NEVER 254u   /* the cell was not written in the period shown */
-#define TILE_UNKNOWN 255u /* the node is unreachable, or the user may not read the whole tile */
+#define TILE_UNKNOWN 255u /* the node is unreachable, or the user may not read the cell */
 
 /** A range of consecutive tiles on one node. */
 struct tile_run {
@@ -50,6 +51,11 @@ struct tile_cache {
     uint64_t lru_clock;              /* number of queries so far; the LRU clock */
     struct tile *tile[TILES_CACHED]; /* owned */
     struct tile_node *node;          /* owned */
+    /* For tiles that the user may read only in part: */
+    struct mcomp_region_info *region; /* owned; the regions that the user may see */
+    size_t regions;
+    uint64_t listed_ns;               /* when the regions were listed, or 0 */
+    uint64_t next_partial_ns;         /* earliest time to refresh such tiles again */
 };
 
 /** Initializes the tile cache. Returns false if out of memory. */

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from lib import browser, case
 from lib.grid import Grid, Port
 from lib.journaled import Journaled
+from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, idle, wait_until
@@ -392,6 +393,20 @@ class Page(unittest.TestCase):
         self.press(page, "dict/secret")
         page.wait(f"{BODY}.includes('may not read')", "the missing right")
         self.assertNotIn("without a structure", page.run(BODY))
+
+    def test_a_user_with_names_sees_its_data_and_quota(self) -> None:
+        self.enterContext(unittest.mock.patch.dict(os.environ))
+        self.grid = self.enterContext(NamesGrid({"shop": 'names = "shop:*"  read_names = "prices"  quota = "8MiB"'}))
+        for name in ("shop:cart", "prices", "payroll"):
+            self.grid.mcomp("dict", "put", name, "apples", "3")
+        page = self.open(environment=self.grid.credentials("shop"))
+        self.tab(page, "Data")
+        page.wait(f"{BODY}.includes('of 8 MiB and 1 of 100 names') && {BODY}.includes('dictionary, read-only')", "the quota")
+        self.assertNotIn("payroll", page.run(BODY))
+        self.search(page, "payroll")
+        page.wait(f"{TEXT.format('hover')}.includes('that you may see')", "the reason")
+        self.press(page, "dict/shop:cart")
+        page.wait(f"{BODY}.includes('apples')", "the entry")
 
     def test_the_clock_and_the_names_of_regions_fit(self) -> None:
         self.grid.mcomp("region", "create", "a-region-with-a-rather-long-name", "512KiB")

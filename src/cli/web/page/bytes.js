@@ -2,12 +2,12 @@
 /** The Bytes tab: a hex dump around the selected byte, and the numbers that start there. */
 import { rowVersions } from "./changes.js";
 import { grid, regionAt } from "./grid.js";
-import { memory } from "./memory.js";
+import { isByteKnown, memory } from "./memory.js";
 import { PAGE, el, fillTable, heading, hex, setText, table, escapeText } from "./text.js";
 
-/** Decodes the bytes at offset `at` as numbers of various types. @param {Uint8Array} page @param {number} at */
-function decodeNumbers(page, at) {
-  const view = new DataView(page.buffer, page.byteOffset, page.byteLength), remaining = PAGE - at;
+/** Decodes the bytes at offset `at` as numbers of various types. @param {Uint8Array} page @param {number} at @param {number} remaining known bytes */
+function decodeNumbers(page, at, remaining) {
+  const view = new DataView(page.buffer, page.byteOffset, page.byteLength);
   const rows = [["unsigned, 1 byte", view.getUint8(at)]];
   if (remaining >= 4)
     rows.push(["4 bytes", `${view.getUint32(at, true)}, signed ${view.getInt32(at, true)}`], ["float", view.getFloat32(at, true).toPrecision(7)]);
@@ -19,9 +19,9 @@ function decodeNumbers(page, at) {
 /** Draws the hex dump around `address`. @param {any} parts @param {number} address */
 function drawHex(parts, address) {
   const first = address - address % 256, page = memory.pages.get(Math.floor(first / PAGE)), region = grid.regions[regionAt(address)];
-  const outside = grid.regions_ms ? ", no region" : "";
+  const outside = grid.regions_ms && !grid.quota ? ", no region" : "";
   setText(parts.where, `${hex(address, grid.digits)}${region ? `, ${escapeText(region.name)} + ${address - region.at}` : outside}`);
-  if (!page?.known) {
+  if (!page || !isByteKnown(page, address)) {
     parts.hex.replaceChildren(page ? "The node does not answer, or you have no right to read this." : "…");
     fillTable(parts.numbers, ["Little-endian", ">Value"], []);
     return;
@@ -35,14 +35,16 @@ function drawHex(parts, address) {
       for (let i = 0; i < 16; i++) {
         const value = bytes_then[at + i], chosen = !is_before && first + row * 16 + i === address;
         const kind = page.lit[at + i] > now ? is_before ? "was" : "lit" : value ? "" : "zero";
-        line.push(el("span", { className: `${kind}${chosen ? " chosen" : ""}` }, value.toString(16).padStart(2, "0")), i === 7 ? " " : "");
-        letters += value >= 32 && value < 127 ? String.fromCharCode(value) : ".";
+        const is_known = isByteKnown(page, first + row * 16 + i), digits = is_known ? value.toString(16).padStart(2, "0") : "??";
+        line.push(el("span", { className: `${kind}${chosen ? " chosen" : ""}` }, digits), i === 7 ? " " : "");
+        letters += !is_known ? " " : value >= 32 && value < 127 ? String.fromCharCode(value) : ".";
       }
       lines.push(...line, el("span", { className: "muted letters" }, ` ${letters}`), "\n");
     });
   }
   parts.hex.replaceChildren(...lines);
-  const rows = decodeNumbers(page.bytes, address % PAGE).map(([name, value]) => ({ key: String(name), cells: [name, String(value)] }));
+  const remaining = Math.min(PAGE - address % PAGE, page.is_partial ? region.end - address : PAGE);
+  const rows = decodeNumbers(page.bytes, address % PAGE, remaining).map(([name, value]) => ({ key: String(name), cells: [name, String(value)] }));
   fillTable(parts.numbers, ["Little-endian", ">Value"], rows);
 }
 

@@ -60,6 +60,16 @@ function drawLocks(locks_table, locks) {
   }));
 }
 
+/** Describes what a user with rights by name sees, and its quota. Returns "" for other users. */
+function describeQuota() {
+  if (!grid.quota || grid.moment)
+    return "";
+  const { user, names, read_names, quota_bytes, used_bytes, max_names, used_names } = grid.quota;
+  const limit = quota_bytes === null ? "(no limit)" : `of ${bytes(quota_bytes)}`;
+  return escapeText([names.length ? `User ${user} uses ${bytes(used_bytes)} ${limit} and ${used_names} of ${max_names} names, for ${names.join(", ")}.` : "",
+    read_names.length ? `${names.length ? "It" : `User ${user}`} may read ${read_names.join(", ")}.` : "", "Other regions are hidden."].join(" ").trim(), 1000);
+}
+
 /** Creates the list of all regions and locks. @param {Navigation} navigation @returns {View} */
 function createRegionList(navigation) {
   let /** @type {any[]} */ locks = [], limit = ROWS;
@@ -67,20 +77,23 @@ function createRegionList(navigation) {
   const search = el("input", { className: "search", placeholder: hint, ariaLabel: hint, spellcheck: false, autocomplete: "off", oninput: () => { draw(); } });
   const more = el("button", { type: "button", className: "do", hidden: true, onclick: () => { limit += ROWS; draw(); } }, "Show more");
   const locks_box = el("div", { className: "after", hidden: true }, heading("Locks", held), locks_table);
+  const quota = el("p", { className: "muted small" });
   const draw = () => {
+    setText(quota, describeQuota());
     const matchesSearch = (/** @type {{name: string}} */ { name }) => name.toLowerCase().includes(search.value.toLowerCase());
     const all = listRegions(), found = all.filter(({ region }) => matchesSearch(region)), lock_names = new Set(locks.map((lock) => lock.name));
     setText(caption, grid.regions_ms ? `${Math.min(limit, found.length)} of ${all.length}` : grid.regions_problem ? "unknown" : "loading …");
     more.hidden = found.length <= limit;
     fillTable(regions, ["Region", "Kind", ">Entries", ">Size"], found.slice(0, limit).map(({ region, size, entries }) => ({ key: region.name, cells: [
-      { text: escapeText(region.name), go: () => { openRegion(region, navigation); } }, lock_names.has(region.name) ? "lock" : kindOf(region),
+      { text: escapeText(region.name), go: () => { openRegion(region, navigation); } },
+      `${lock_names.has(region.name) ? "lock" : kindOf(region)}${region.is_read_only ? ", read-only" : ""}`,
       !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries), bytes(size)] })));
     locks_box.hidden = locks.length === 0;
     setText(held, `${locks.filter((lock) => lock.total).length} held`);
     drawLocks(locks_table, locks.filter(matchesSearch));
   };
   return {
-    nodes: [search, heading("Regions", caption), regions, more, locks_box],
+    nodes: [search, heading("Regions", caption), quota, regions, more, locks_box],
     draw,
     problem: () => grid.regions_problem && `${grid.regions_problem}${grid.regions_ms ? ` Shown is what was known at ${clock(grid.regions_ms)}.` : ""}`,
     load: async () => {

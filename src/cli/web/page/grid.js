@@ -50,13 +50,16 @@ export const post = (path, values) => request(path, values, "POST");
 /** Fetches a binary response. @param {string} path @param {Record<string, string>} values */
 export const fetchBinary = async (path, values) => new Uint8Array(await (await request(path, values)).arrayBuffer());
 
-/** @typedef {{name: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any, part_of: string | null}} Region */
+/** @typedef {{name: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any, part_of: string | null,
+ *             is_read_only?: boolean}} Region */
 /** A snapshot, or a point in time that the journals cover (`round` is then 0). `bytes` is the size of the snapshot file.
  *  @typedef {{file: string, round: number, ms: number, bytes?: number}} Moment */
 
 /** The page's current knowledge of the grid, and the selected moments. */
 export const grid = {
   name: "", nodes: 0, node_bytes: 0, total: 0, digits: 8, write: false, version: "",
+  /** @type {any} the user's patterns and quota, as `mcomp region list` reports them; null without rights by name. Other regions are then hidden. */
+  quota: null,
   /** @type {Region[]} sorted by address */
   regions: [],
   /** When `regions` was fetched, or 0 if the shown moment's regions are unknown. */
@@ -133,7 +136,10 @@ async function loadRegions() {
   try {
     warning = moment ? await checkMoment(moment) : "";
     is_missing = false;
-    regions = (await fetchJson("regions", moment ? { at: moment.file } : {}, true)).items.regions;
+    const { items } = await fetchJson("regions", moment ? { at: moment.file } : {}, true);
+    regions = items.regions;
+    if (!moment)
+      grid.quota = items.quota ?? null;
   } catch (error) {
     problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${errorText(error)}`;
   }
@@ -144,7 +150,7 @@ async function loadRegions() {
     grid.regions = regions.map((/** @type {any} */ region) => {
       const at = Number(region.address_str), size = Number(region.length_str);
       return { name: region.name, at, end: at + size, bytes: size, structure: region.structure, type: region.type, shape: region.shape,
-        part_of: region.part_of };
+        part_of: region.part_of, is_read_only: region.access === "read-only" };
     });
   }
   Object.assign(grid, { regions_problem: problem, is_moment_missing: is_missing });

@@ -121,7 +121,7 @@ function search(text) {
   } else if (!grid.regions_ms) {
     showSearchError(grid.regions_problem || `There is no region with ${escapeText(requested, 60)} so far: the list is still being loaded.`);
   } else {
-    showSearchError(`There is no region with ${escapeText(requested, 60)}, and no such address.`);
+    showSearchError(`There is no region with ${escapeText(requested, 60)}${grid.quota ? " that you may see" : ""}, and no such address.`);
   }
 }
 

@@ -3,7 +3,7 @@
 import { NEVER, OUTSIDE, UNKNOWN, readColours } from "./colours.js";
 import { grid, isLive, regionAt } from "./grid.js";
 import { addressAt, arrange, boundingBox, eachSquare, nodeAt, positionOf } from "./layout.js";
-import { pollSoon, memory, tileKey } from "./memory.js";
+import { isByteKnown, pollSoon, memory, tileKey } from "./memory.js";
 import { $, PAGE, bytes, count, hex, escapeText } from "./text.js";
 
 const MAX_SIDE = 52, BYTES_FROM = 2, TEXT_FROM = 15, LETTERS_FROM = 26, RULERS_FROM = 22; // zoom levels, in pixels per byte
@@ -153,6 +153,7 @@ function fillSquare(x, y, side, colour, owner, hatched = false) {
 
 function drawSquares() {
   const size = squareBytes(), key = tileKey(), tile_bytes = size * 256;
+  const pending = grid.quota ? UNKNOWN : NEVER; // the shade of a tile that has not arrived; hidden memory must not look free
   let from = 0, end = 0, /** @type {Uint8Array | undefined} */ tile; // the current tile and its address range
   eachSquare(layout, viewBounds(), size, (address, x, y, side) => {
     if (address < from || address >= end) {
@@ -161,7 +162,7 @@ function drawSquares() {
       end = Math.min(from + tile_bytes, base + grid.node_bytes);
       tile = memory.tiles.get(`${key}/${node}:${number}`);
     }
-    const shade = grid.is_moment_missing ? UNKNOWN : tile ? tile[(address - from) / size] : NEVER, owner = regionAt(address) + 1;
+    const shade = grid.is_moment_missing ? UNKNOWN : tile ? tile[(address - from) / size] : pending, owner = regionAt(address) + 1;
     if (shade !== OUTSIDE)
       fillSquare(x, y, side, shade === NEVER && !owner ? colours.free : colours.shade[shade], owner, shade === UNKNOWN);
   });
@@ -185,7 +186,7 @@ function drawBytes() {
     }
     const is_number = owner >= 0 && grid.regions[owner].type !== null;
     const colour = !page ? colours.free : page.lit[offset] > now ? colours.lit : colourOf(page.bytes[offset], is_number);
-    fillSquare(x, y, 1 - gap, colour, owner + 1, page ? !page.known : grid.is_moment_missing);
+    fillSquare(x, y, 1 - gap, colour, owner + 1, page ? !isByteKnown(page, address) : grid.is_moment_missing || grid.quota !== null);
   });
 }
 
@@ -206,7 +207,7 @@ function drawText() {
   context.textBaseline = "middle";
   eachSquare(layout, viewBounds(), 1, (address, x, y) => {
     const page = memory.pages.get(Math.floor(address / PAGE)), offset = address % PAGE;
-    if (!page?.known)
+    if (!page || !isByteKnown(page, address))
       return;
     const value = page.bytes[offset], [left, top] = toScreen(x, y), is_lit = page.lit[offset] > now, letters = view.side >= LETTERS_FROM && value !== 0;
     context.fillStyle = is_lit ? colours.css["lit-ink"] : value ? colours.css.ink : colours.css.strong;
@@ -396,5 +397,6 @@ export function describeAddress(address) {
   if (address < 0)
     return "";
   const region = grid.regions[regionAt(address)], node = Math.floor(address / grid.node_bytes);
-  return `${hex(address, grid.digits)}  node ${node}, ${region ? `${region.name} + ${bytes(address - region.at)}` : "no region"}`;
+  const outside = grid.quota ? "no region that you may see" : "no region";
+  return `${hex(address, grid.digits)}  node ${node}, ${region ? `${region.name} + ${bytes(address - region.at)}` : outside}`;
 }

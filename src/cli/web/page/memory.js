@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Polls the colours and bytes of the visible memory, and caches them so that panning and zooming can draw at once. */
-import { comparisonParams, fetchBinary, grid, momentParams, repeat } from "./grid.js";
+import { comparisonParams, fetchBinary, grid, momentParams, regionAt, repeat } from "./grid.js";
 import { PAGE } from "./text.js";
 
 const TILE = 256, MAX_TILES = 2000, MAX_PAGES = 600, LIT_MS = 1500;
+const PAGE_UNKNOWN = 0, PAGE_READ = 1; // any other status means that only the bytes inside regions were read
 
 /** Collapses sorted numbers into ranges, such as ["0-3", "7"]. @param {number[]} sorted */
 function toRanges(sorted) {
@@ -30,7 +31,7 @@ export const memory = {
   /** The 256 shades of each tile, keyed by tileKey() and "NODE:NUMBER". @type {Map<string, Uint8Array>} */
   tiles: new Map(),
   /** Page contents by page number. In a comparison, `other` has the bytes of the earlier moment.
-   *  @type {Map<number, {bytes: Uint8Array, lit: Float64Array, known: boolean, other?: Uint8Array}>} */
+   *  @type {Map<number, {bytes: Uint8Array, lit: Float64Array, known: boolean, is_partial: boolean, other?: Uint8Array}>} */
   pages: new Map(),
   /** The tiles and pages to fetch. Set by the map. */
   /** @type {{by: string, cell: number, tiles: Map<number, number[]>, pages: number[]}} `tiles` has the tile numbers of each node */
@@ -77,8 +78,9 @@ async function fetchTiles() {
   memory.changed();
 }
 
-/** Stores a fetched page in the cache. @param {number} number @param {Uint8Array} bytes @param {boolean} known */
-function storePage(number, bytes, known) {
+/** Stores a fetched page in the cache. @param {number} number @param {Uint8Array} bytes @param {number} status */
+function storePage(number, bytes, status) {
+  const known = status !== PAGE_UNKNOWN;
   const before = memory.pages.get(number), until = performance.now() + LIT_MS, lit = before ? before.lit : new Float64Array(PAGE);
   if (before?.known && known) {
     for (let i = 0; i < PAGE; i++) {
@@ -87,8 +89,11 @@ function storePage(number, bytes, known) {
     }
   }
   memory.pages.delete(number);
-  memory.pages.set(number, { bytes, lit, known });
+  memory.pages.set(number, { bytes, lit, known, is_partial: status !== PAGE_READ });
 }
+
+/** Returns true if a byte of a cached page could be read. @param {{known: boolean, is_partial: boolean}} page @param {number} address */
+export const isByteKnown = (page, address) => page.known && (!page.is_partial || regionAt(address) >= 0);
 
 /** Highlights the bytes of a past page that differ from `other`, which is the live page or that of the earlier moment.
  *  @param {number} number @param {Uint8Array} other */
@@ -114,8 +119,8 @@ async function fetchPages() {
     return;
   pages.forEach((number, i) => {
     const from = i * (PAGE + 1) + 1, end = from + PAGE;
-    storePage(number, found.subarray(from, end), found[from - 1] === 1);
-    if (other && other[from - 1] === 1)
+    storePage(number, found.subarray(from, end), found[from - 1]);
+    if (other && other[from - 1] === PAGE_READ)
       highlightDifferences(number, other.subarray(from, end));
   });
   evictOldest(memory.pages, MAX_PAGES);
