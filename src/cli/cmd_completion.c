@@ -200,11 +200,20 @@ static const char bash_files[] =
     "}\n";
 
 static const char bash_main[] =
-    "    local word=${COMP_WORDS[COMP_CWORD]} command='' option='' help='' ended='' before kind=words words prefix=''\n"
-    "    local operand=0 i\n"
+    "    local word='' command='' option='' help='' ended='' before kind=words words prefix='' kept=''\n"
+    "    local operand=0 i line=()\n"
     "    COMPREPLY=()\n"
-    "    for ((i = 1; i < COMP_CWORD; i++)); do\n"
-    "        before=${COMP_WORDS[i]}\n"
+    "    for ((i = 1; i <= COMP_CWORD; i++)); do # bash cuts shop:cart into three words, and replaces only the last\n"
+    "        if [[ $i != 1 && ${COMP_WORDS[i]} == : ]]; then\n"
+    "            word+=: kept=$word\n"
+    "        elif [[ ${COMP_WORDS[i - 1]} == : && -n ${COMP_WORDS[i]} ]]; then\n"
+    "            word+=${COMP_WORDS[i]}\n"
+    "        else\n"
+    "            [[ $i == 1 ]] || line+=(\"$word\")\n"
+    "            word=${COMP_WORDS[i]} kept=''\n"
+    "        fi\n"
+    "    done\n"
+    "    for before in \"${line[@]}\"; do\n"
     "        if [[ $before == = ]]; then # bash cuts --config=FILE into three words\n"
     "            continue\n"
     "        elif [[ -n $option ]]; then\n"
@@ -236,6 +245,7 @@ static const char bash_main[] =
     "    else\n"
     "        COMPREPLY=($(compgen -W \"$words\" -- \"$word\"))\n"
     "    fi\n"
+    "    [[ -z $kept ]] || COMPREPLY=(\"${COMPREPLY[@]#\"$kept\"}\")\n"
     "    [[ -z $prefix ]] || COMPREPLY=(\"${COMPREPLY[@]/#/$prefix}\")\n"
     "}\n"
     "complete -F _mcomp mcomp\n";

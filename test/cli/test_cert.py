@@ -172,7 +172,7 @@ class Certificates(unittest.TestCase):
     def test_output_suggests_the_next_step(self) -> None:
         self.assertIn("Next: mcomp cert node", self.cert("init").stdout)
         self.assertNotIn("may do nothing yet", self.cert("user", "ana").stdout)
-        self.assertIn('user "bo" { read = "all" }', self.cert("user", "bo").stdout)
+        self.assertIn('user "bo" { names = "bo:*"  quota = "1GiB" }', self.cert("user", "bo").stdout)
         self.write(CONFIG.replace("security { }", "").replace("user", "#"))
         self.assertIn("add the line 'security { }'", self.cert("node", "0").stdout)
 

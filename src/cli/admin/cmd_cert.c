@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp cert init, node, user, admin and renew: issue a grid's TLS certificates without using the openssl tool. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -225,8 +226,8 @@ static void print_user_hints(const struct cert_context *context, const struct id
         print_hint(context, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
                    context->authority.cert, context->config.grid);
     if (identity->role == IDENTITY_USER && !user)
-        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n",
-                   identity->name, context->config.path);
+        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  to %s, and send "
+                   "the servers SIGHUP.\n", identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app", context->config.path);
     else if (identity->role == IDENTITY_USER && user->serial[0])
         print_hint(context, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
                    context->config.path, user->serial);

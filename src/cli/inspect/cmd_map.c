@@ -63,7 +63,15 @@ static void print_legend(const struct heat *heat, enum heat_by by)
         if (used[(uint8_t)letter])
             printf("; %c: %s", letter, heat_label(heat, by == HEAT_BY_CHANGED ? hottest : coldest, by, text));
     }
-    puts(used['?'] ? "; ?: not known, since the node does not answer" : "");
+    bool is_denied = false, is_down = false;
+    for (uint32_t i = 0; i < heat->part_count; i++) {
+        if (!heat->parts[i].known)
+            *(heat->parts[i].error.status == MCOMP_PERMISSION_DENIED ? &is_denied : &is_down) = true;
+    }
+    if (used['?'])
+        printf("; ?: not known, since %s%s%s", is_down ? "the node does not answer" : "", is_down && is_denied ? ", or " : "",
+               is_denied ? "you may not read all of it: 'mcomp map NAME' shows one region" : "");
+    putchar('\n');
 }
 
 static void print_text(const struct cli *cli, const struct mcomp *grid, const struct heat *heat, enum heat_by by, uint32_t columns)
