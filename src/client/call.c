@@ -24,7 +24,8 @@ static void on_call_complete(void *arg, const struct mcomp_completion *completio
         *call->error = *completion->error;
 }
 
-enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
+static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel, uint32_t timeout_ms,
+                                                uint64_t *value, struct mcomp_error *error)
 {
     const struct operation *operation = &operations[submission->kind];
     struct sync_call call = {.error = error};
@@ -41,13 +42,27 @@ enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, u
         return plan_mark_not_done(submission, status, error);
     status = submit(queue, submission, error);
     if (status == MCOMP_OK) {
-        queue_run_until(queue, &call.done);
+        if (cancel)
+            queue_run_until_cancelled(queue, &call.done, cancel);
+        else
+            queue_run_until(queue, &call.done);
         status = call.status;
     }
     pool_release(queue);
     if (status == MCOMP_OK && value)
         *value = call.value;
     return status;
+}
+
+enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
+{
+    return run_call(grid, submission, NULL, timeout_ms, value, error);
+}
+
+enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel, uint32_t timeout_ms,
+                                        struct mcomp_error *error)
+{
+    return run_call(grid, submission, cancel, timeout_ms, NULL, error);
 }
 
 enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take, void *arg, uint32_t timeout_ms,

@@ -8,6 +8,10 @@
 /** Runs one operation to completion. `value` may be NULL. */
 enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error);
 
+/** Like call_sync(), but fails with CANCELLED soon after another thread sets *cancel. `cancel` may be NULL. */
+MUST_CHECK enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel, uint32_t timeout_ms,
+                                                   struct mcomp_error *error);
+
 /** Sends a query to one node and waits for the response, which is passed to `take`. `message` is the protobuf message for `kind`. */
 MUST_CHECK enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take, void *arg,
                                        uint32_t timeout_ms, struct mcomp_error *error);

@@ -72,6 +72,8 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_DROP_REGION] = QUERY("drop_region", DROP_REGION),
     [WIRE_OP_CHECK_NAME] = QUERY("check_name", CHECK_NAME),
 
+    [WIRE_OP_LIST_REGIONS] = QUERY("list_regions", LIST_REGIONS),
+
     [WIRE_OP_TAKE] = QUERY("take", TAKE),
     [WIRE_OP_RELEASE] = QUERY("release", RELEASE),
     [WIRE_OP_KEEP_OWNER] = QUERY("keep_owner", KEEP_OWNER),

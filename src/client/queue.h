@@ -51,4 +51,7 @@ void run_interrupt(struct txn_run *run);
 /** Runs the queue until a callback sets *done. Blocks forever unless the operation has a deadline. */
 void queue_run_until(struct mcomp_queue *queue, const bool *done);
 
+/** Like queue_run_until(), but cancels the queue's operations soon after another thread sets *cancel. */
+void queue_run_until_cancelled(struct mcomp_queue *queue, const bool *done, const _Atomic bool *cancel);
+
 #endif

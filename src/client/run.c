@@ -367,3 +367,19 @@ void queue_run_until(struct mcomp_queue *queue, const bool *done)
     }
     queue->running = false;
 }
+
+void queue_run_until_cancelled(struct mcomp_queue *queue, const bool *done, const _Atomic bool *cancel)
+{
+    const uint64_t poll_ns = 50000000;
+    queue->running = true;
+    turn(queue);
+    while (!*done && !atomic_load(cancel)) {
+        queue->deadline_ns = earlier(queue->deadline_ns, queue->now_ns + poll_ns); /* run_timers() tolerates a deadline that is too early */
+        wait_poll(queue);
+        run_timers(queue);
+        flush_dirty(queue);
+    }
+    queue->running = false;
+    if (!*done)
+        mcomp_queue_cancel(queue);
+}

@@ -66,11 +66,24 @@ static bool pattern_matches(const struct config_pattern *pattern, const char *na
     return pattern->is_prefix || !*name;
 }
 
-bool patterns_match(const struct config_patterns *patterns, const char *region_name)
+bool patterns_match_stripped(const struct config_patterns *patterns, const char *name)
 {
-    const char *name = patterns->count ? patterns_strip_prefix(region_name) : NULL;
     for (size_t i = 0; name && i < patterns->count; i++) {
         if (pattern_matches(&patterns->item[i], name))
+            return true;
+    }
+    return false;
+}
+
+bool patterns_match(const struct config_patterns *patterns, const char *region_name)
+{
+    return patterns->count && patterns_match_stripped(patterns, patterns_strip_prefix(region_name));
+}
+
+bool patterns_include(const struct config_patterns *patterns, const struct config_pattern *pattern)
+{
+    for (size_t i = 0; i < patterns->count; i++) {
+        if ((patterns->item[i].is_prefix || !pattern->is_prefix) && pattern_matches(&patterns->item[i], pattern->text))
             return true;
     }
     return false;

@@ -17,6 +17,12 @@ bool patterns_is_restore_name(const char *region_name);
 /** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */
 bool patterns_match(const struct config_patterns *patterns, const char *region_name);
 
+/** Like patterns_match(), for a result of patterns_strip_prefix(). */
+bool patterns_match_stripped(const struct config_patterns *patterns, const char *name);
+
+/** Returns true if `patterns` match every name that `pattern` matches. */
+bool patterns_include(const struct config_patterns *patterns, const struct config_pattern *pattern);
+
 #define PATTERN_TEXT_BYTES (sizeof((struct config_pattern *)0)->text + 1)
 
 /** Formats a pattern as it is written in mcomp.cfg. Returns `text`. */

@@ -26,6 +26,7 @@
 #include "server/migration/thread.h"
 #include "server/monitor/disks_status.h"
 #include "server/names/region_service.h"
+#include "server/names/name_fetcher.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
@@ -365,6 +366,22 @@ static void displace_cb(void *arg, uint32_t io)
     io_thread_request_eviction(server->io[io]);
 }
 
+static void names_fetched_cb(void *arg)
+{
+    struct server *server = arg;
+    for (uint32_t i = 0; i < server->config.server.io_threads; i++)
+        io_thread_wake(server->io[i]);
+}
+
+static enum mcomp_status open_names(struct server *server, struct err *err)
+{
+    const struct name_fetcher_options options = {
+        .node = &server->node, .is_second = server->side == COUNCIL_SECOND, .listen_at = server->listen_at, .on_finished = names_fetched_cb, .arg = server};
+    if (server->config.security.on && !(server->node.names = name_fetcher_open(&options)))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the name table");
+    return MCOMP_OK;
+}
+
 enum mcomp_status server_start(struct server *server, struct err *err)
 {
     server->started_ns = clock_mono_ns();
@@ -389,7 +406,11 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     if (code == MCOMP_OK && !(server->node.migration = migration_shared_open(&server->node)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for migrations");
     if (code == MCOMP_OK)
+        code = open_names(server, err);
+    if (code == MCOMP_OK)
         code = start_threads(server, err);
+    if (code == MCOMP_OK && server->node.names)
+        code = name_fetcher_start(server->node.names, err);
     if (code == MCOMP_OK && is_first_start_with_journal(server))
         node_state_save(&server->node.lost->state, segment_info(server->node.segment).id);
     if (code == MCOMP_OK)
@@ -411,6 +432,7 @@ void server_stop(struct server *server)
     journal_writer_begin_stop(server->journal.writer);
     recovery_set_server(server->node.lost->recovery, NULL);
     snapshot_agent_stop(server->agent); /* first: it lets the requests go on that wait for the end of a freeze */
+    name_fetcher_stop(server->node.names);
     waiting_refuse_all(&server->waiting);
     lock_service_stop(server->node.locks);
     uint32_t io_threads = server->io ? server->config.server.io_threads : 0;
@@ -439,6 +461,7 @@ void server_stop(struct server *server)
     txn_cleanup_free(server->cleanup); /* not before: workers and I/O threads wake its loop */
     oplog_close(server->node.oplog);
     txn_sessions_close(server->node.sessions);
+    name_fetcher_free(server->node.names);
     migration_shared_close(server->node.migration);
     structure_table_close(server->node.structures);
     free(server->node.cache_reads);

@@ -72,6 +72,13 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
     return ticket;
 }
 
+bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number, uint64_t address)
+{
+    const struct lock_owner *owner = owner_find(manager, id);
+    const struct lockmgr_ticket *ticket = owner ? ticket_find(manager, owner, number) : NULL;
+    return ticket && ticket->address == address;
+}
+
 /** Marks a lost ticket as reported to its client. */
 static void ticket_mark_reported(struct lockmgr *manager, struct lockmgr_ticket *ticket)
 {
@@ -553,6 +560,21 @@ void lockmgr_on_restore(struct lockmgr *manager, uint64_t memory, uint64_t now_n
     manager->options.never_restored = false;
     mark_replaced(manager, now_ns);
     for_each_lock(manager, lock_reset, now_ns);
+}
+
+void lockmgr_reset_range(struct lockmgr *manager, uint64_t from, uint64_t to, uint64_t now_ns)
+{
+    for (size_t i = 0; manager->object_count && i < (size_t)1 << BUCKETS_SHIFT; i++) {
+        for (struct hash_link *link = LIST_FIRST(&manager->lock_bucket[i]), *next; link; link = next) {
+            struct lockmgr_lock *lock = (struct lockmgr_lock *)link;
+            next = LIST_NEXT(link, chain);
+            if (lock->address >= to || lock->address + sizeof(uint64_t) <= from)
+                continue;
+            while (!LIST_EMPTY(&lock->observers))
+                observer_finish(manager, LIST_FIRST(&lock->observers), LOCKMGR_RETRY);
+            lock_reset(manager, lock, now_ns);
+        }
+    }
 }
 
 void lockmgr_shut_down(struct lockmgr *manager)

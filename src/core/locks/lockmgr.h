@@ -188,6 +188,12 @@ void lockmgr_extend_leases(struct lockmgr *manager, uint64_t until_ns);
  *  is granted until the clients have been notified of their losses. */
 void lockmgr_on_restore(struct lockmgr *manager, uint64_t memory, uint64_t now_ns);
 
+/** Call before the memory in [from, to) gets a new owner. Its locks are lost, and their waiters and watchers are rejected; no lock word is written. */
+void lockmgr_reset_range(struct lockmgr *manager, uint64_t from, uint64_t to, uint64_t now_ns);
+
+/** Returns true if the owner has a ticket with this number for this lock, in any state. */
+bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number, uint64_t address);
+
 /** Prepares for shutdown by replying LOCKMGR_RETRY to all waiters. Held locks stay held in memory. */
 void lockmgr_shut_down(struct lockmgr *manager);
 

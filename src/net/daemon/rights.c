@@ -27,6 +27,11 @@ struct reloaded_config {
     _Atomic uint32_t references;
 };
 
+struct counted_rights {
+    struct rights rights;
+    _Atomic uint32_t references;
+};
+
 static struct {
     pthread_mutex_t lock;        /* guards the fields below */
     const struct config *config; /* most recent valid configuration: `started`, or a reference to a struct reloaded_config */
@@ -136,11 +141,11 @@ static bool grant_role_rights(struct rights *rights)
 static enum mcomp_status compute_rights(struct rights **out, const struct identity *identity, const struct identity *via, struct err *err)
 {
     const struct config_user *user = NULL;
-    struct rights *rights = calloc(1, sizeof *rights);
+    struct rights *rights = calloc(1, sizeof(struct counted_rights));
     enum mcomp_status code = rights ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     pthread_mutex_lock(&rules.lock);
     if (rights) {
-        rights->references = 1;
+        ((struct counted_rights *)rights)->references = 1;
         rights->config = acquire_config_locked();
         code = identity_check_revoked(identity, rules.config->security.revoked, err);
     }
@@ -211,13 +216,13 @@ enum mcomp_status rights_impersonate(struct rights **out, const struct rights *s
 struct rights *rights_hold(struct rights *rights)
 {
     if (rights)
-        atomic_fetch_add_explicit(&rights->references, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&((struct counted_rights *)rights)->references, 1, memory_order_relaxed);
     return rights;
 }
 
 void rights_free(struct rights *rights)
 {
-    if (!rights || atomic_fetch_sub(&rights->references, 1) > 1)
+    if (!rights || atomic_fetch_sub(&((struct counted_rights *)rights)->references, 1) > 1)
         return;
     rights_release_config(rights->config);
     free(rights->read.item);
@@ -371,9 +376,20 @@ static bool ranges_include(const struct config_ranges *ranges, const struct conf
     return true;
 }
 
+static bool includes_patterns(const struct config_user *user, const struct config_user *other)
+{
+    bool includes = true;
+    for (size_t i = 0; other && i < other->names.count; i++)
+        includes &= user && patterns_include(&user->names, &other->names.item[i]);
+    for (size_t i = 0; other && i < other->read_names.count; i++)
+        includes &= user && (patterns_include(&user->read_names, &other->read_names.item[i]) || patterns_include(&user->names, &other->read_names.item[i]));
+    return includes;
+}
+
 bool rights_include(const struct rights *rights, const struct rights *others)
 {
-    return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write);
+    return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write) &&
+           includes_patterns(rights->user, others->user);
 }
 
 enum coverage { COVERS_NONE, COVERS_PART, COVERS_ALL };
@@ -470,7 +486,17 @@ enum mcomp_status rights_check_range(const struct rights *rights, bool write, ui
 
 enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
 {
-    return rights_check_range(rights, write, from, to, err);
+    if (!rights->check_by_name)
+        return rights_check_range(rights, write, from, to, err);
+    enum mcomp_status code = MCOMP_OK;
+    for (uint64_t end = to; code == MCOMP_OK && from < to && find_uncovered_range(write ? &rights->write : &rights->read, &from, &end); from = end, end = to)
+        code = rights->check_by_name(rights->check_arg, write, from, end, err);
+    return code;
+}
+
+bool rights_cover_range(const struct rights *rights, bool write, uint64_t from, uint64_t to)
+{
+    return from >= to || !find_uncovered_range(write ? &rights->write : &rights->read, &from, &to);
 }
 
 bool rights_match_name(const struct rights *rights, bool write, const char *region_name)

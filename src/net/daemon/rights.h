@@ -32,7 +32,9 @@ struct rights {
     bool reads_all, writes_all;       /* the rights by range cover the whole grid */
     const struct config *config;      /* the settings from which these rights were computed; holds a reference, see rights_acquire_config() */
     const struct config_user *user;   /* the user's section in `config`; NULL for an administrator or a node */
-    _Atomic uint32_t references;
+    /** Set only in a temporary copy: makes rights_check() pass on what the ranges do not cover. Errors: PERMISSION_DENIED. */
+    enum mcomp_status (*check_by_name)(void *arg, bool write, uint64_t from, uint64_t to, struct err *err);
+    void *check_arg;
     uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
     uint32_t version;                 /* value of rights_version when these rights were computed */
 };
@@ -105,8 +107,11 @@ static inline bool rights_are_stale(const struct rights *rights)
  *  would allow it. */
 MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err);
 
-/** Like rights_check(), but ignores rights by name. */
+/** Like rights_check(), but ignores `check_by_name`. */
 MUST_CHECK enum mcomp_status rights_check_range(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err);
+
+/** Returns true if rights_check_range() would succeed. */
+bool rights_cover_range(const struct rights *rights, bool write, uint64_t from, uint64_t to);
 
 /** Returns true if the user has `names` or `read_names`. Accepts NULL. */
 static inline bool rights_have_patterns(const struct rights *rights)

@@ -241,8 +241,7 @@ static bool take_plain(struct wire_request *request, const Mcomp__V1__Request *f
     }
 }
 
-/** The region of an unpacked request about a dictionary; NULL: it has none. */
-static const Mcomp__V1__Part *part_of(const Mcomp__V1__Request *full)
+const Mcomp__V1__Part *wire_part_of(const Mcomp__V1__Request *full)
 {
     const Mcomp__V1__Items *items;
     switch (full->op_case) {
@@ -301,9 +300,9 @@ static bool take_operation(struct wire_request *request, Mcomp__V1__Request *ful
         request->operand = full->restore_begin->restore_id; /* restore_lost is the same message at the same place */
     } else if (request->op == WIRE_OP_RESTORE_END) {
         request->operand = full->restore_end->restore_id;
-    } else if (part_of(full)) {
-        request->address = part_of(full)->address;
-        request->length = part_of(full)->length;
+    } else if (wire_part_of(full)) {
+        request->address = wire_part_of(full)->address;
+        request->length = wire_part_of(full)->length;
     }
     request->full = request->op == WIRE_OP_NONE ? NULL : full;
     return (request->op != WIRE_OP_EXECUTE_STEPS && request->op != WIRE_OP_PREPARE_STEPS) || txn_take_steps(request, full, arena);

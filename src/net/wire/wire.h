@@ -114,6 +114,9 @@ struct wire_request {
     Mcomp__V1__Request *full; /* of all else that has no codec of its own: HELLO, STATUS, RESTORE_BEGIN …; NULL else */
 };
 
+/** Returns the region of a request about a structure, which for steps is that of the first one. Returns NULL if it has none. */
+const Mcomp__V1__Part *wire_part_of(const Mcomp__V1__Request *full);
+
 /** The items of an execute_steps or prepare_steps, which may lack them: NULL. */
 static inline const Mcomp__V1__Items *wire_steps(const Mcomp__V1__Request *full)
 {

@@ -76,8 +76,9 @@ struct conn {
     bool has_parted;   /* the client was told why the connection ends */
     bool stopping;     /* the server stops, or the connection is displaced: only what had arrived before is executed */
     bool refusing;     /* so requests that arrive now are refused */
-    bool unusual;      /* it is not greeted yet, or unproven, excess, stopping, discard_left or vote is set */
+    bool unusual;      /* it is not greeted yet, or unproven, excess, stopping, discard_left, vote or waiting_lock_changes is set */
     struct lane_id vote; /* of a Prepare that is half here; generation 0: there is none */
+    uint32_t waiting_lock_changes; /* Take and Release requests that wait for the name table */
     uint32_t kept, in_flight; /* requests that are kept; of these, those that count against IN_FLIGHT_MAX */
     uint64_t active_ns; /* monotonic: last byte in or out */
     uint64_t received_ns; /* the last byte in */
@@ -160,7 +161,8 @@ void conn_resume(struct conn *conn);
 
 static inline void conn_note_unusual(struct conn *conn)
 {
-    conn->unusual = !conn->caller.hello_done || conn->unproven || conn->excess || conn->stopping || conn->discard_left || conn->vote.generation;
+    conn->unusual = !conn->caller.hello_done || conn->unproven || conn->excess || conn->stopping || conn->discard_left || conn->vote.generation ||
+                    conn->waiting_lock_changes;
 }
 
 /** Others need the room that half a frame takes. If its client is silent, give the frame up: its rest is thrown away, and the request refused. Returns whether
@@ -184,9 +186,9 @@ uint8_t *conn_reserve(struct conn *conn, size_t bytes);
 void conn_commit(struct conn *conn, const uint8_t *end);
 
 /** The reply to this operation is about to be part of the output. */
-static inline void conn_note_reply(struct conn *conn, enum wire_op op)
+static inline void conn_note_reply(struct conn *conn, enum wire_op op, bool needs_disk)
 {
-    conn->awaiting.binds |= (op >= WIRE_OP_PREPARE && op <= WIRE_OP_RESOLVE) || op == WIRE_OP_PREPARE_STEPS;
+    conn->awaiting.binds |= needs_disk || (op >= WIRE_OP_PREPARE && op <= WIRE_OP_RESOLVE) || op == WIRE_OP_PREPARE_STEPS;
 }
 
 /** The last `bytes` of output tell only of records before this position; UINT64_MAX: of any. What is not said so tells of all up to when it is to leave. */
@@ -229,6 +231,17 @@ void conn_set_rights(struct conn *conn, struct rights *rights);
 
 /** Of a connection with rights: if mcomp.cfg was read again, they are those that it gives now. false: there are none any more, and conn is broken. */
 bool conn_refresh_rights(struct conn *conn);
+
+/* ---- conn_names.c ---- */
+
+/** Keeps a request until the fetch of the name table in waiter.wait has finished. */
+void conn_wait_for_names(struct conn *conn, struct retained_request *retained);
+
+/** Returns the fetch that a Take or Release must wait for, so that it does not overtake an earlier one for the same lock. Returns 0 if there is none. */
+uint64_t conn_find_earlier_lock_change(const struct conn *conn, const struct wire_request *request);
+
+/** Runs the requests whose fetch has finished. */
+void conn_resume_name_waiters(struct io_thread *io);
 
 /* ---- conn_request.c ---- */
 

@@ -84,6 +84,7 @@ void conn_set_rights(struct conn *conn, struct rights *rights)
 {
     conn->rights = rights;
     conn->caller.rights = conn->caller.held_rights = rights;
+    conn->caller.has_patterns = rights_have_patterns(rights);
     conn->caller.owner = rights ? rights->owner : 0;
     conn->caller.may_monitor = !rights || rights->privileges & MAY_MONITOR;
     conn->caller.is_node = rights && rights->privileges & MAY_BE_NODE;

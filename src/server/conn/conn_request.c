@@ -30,6 +30,10 @@ void conn_expect_vote(struct conn *conn, const struct lane_id *vote)
 void conn_wait(struct conn *conn, struct retained_request *kept)
 {
     struct server *server = conn->io->server;
+    if (kept->waiter.wait.kind == WAIT_NAMES) {
+        conn_wait_for_names(conn, kept);
+        return;
+    }
     if (kept->waiter.wait.kind != WAIT_THAW)
         request_end_in_flight(kept);
     if (wait_kind_polls_pages(kept->waiter.wait.kind) && conn->state != CONN_OPEN) {
@@ -46,7 +50,7 @@ static bool keep(struct conn *conn, const struct request *request, const struct 
 {
     struct server *server = conn->io->server;
     const struct wire_request *message = &request->message;
-    bool in_flight = !wait || wait->kind == WAIT_THAW || buffers_are_full(&server->buffers, &conn->caller.tenant->buffered);
+    bool in_flight = !wait || wait->kind == WAIT_THAW || wait->kind == WAIT_NAMES || buffers_are_full(&server->buffers, &conn->caller.tenant->buffered);
     if (in_flight && !throttle_can_admit(conn)) {
         throttle_park(conn, true);
         return false;
@@ -102,7 +106,7 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
 {
     if (__builtin_expect(reply->position != UINT64_MAX, 0))
         conn_set_reply_position(conn, (size_t)(reply->at - begin) + reply->data_bytes * (reply->data != NULL), reply->position);
-    conn_note_reply(conn, message->op);
+    conn_note_reply(conn, message->op, reply->needs_disk);
     conn_commit(conn, reply->at);
     if (reply->data) {
         conn_send_direct(conn, reply->data, reply->data_bytes);
@@ -150,7 +154,10 @@ static bool execute_one(struct conn *conn, const struct request *request, uint8_
 /** Out of line, so that other connections do not pay for it. */
 static __attribute__((noinline)) bool execute_unusual(struct conn *conn, const struct request *request, uint8_t **frame)
 {
-    bool done = conn_admit(conn, request) ? execute_one(conn, request, frame) : conn->state != CONN_LEAVING;
+    const struct wait_condition earlier = {.kind = WAIT_NAMES, .fetch = request->is_valid ? conn_find_earlier_lock_change(conn, &request->message) : 0};
+    bool done = !conn_admit(conn, request) ? conn->state != CONN_LEAVING
+                : earlier.fetch            ? keep(conn, request, &earlier, frame)
+                                           : execute_one(conn, request, frame);
     if (done)
         conn_expect_vote(conn, NULL);
     return done;

@@ -203,9 +203,9 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
     connected_users_add_traffic(&conn->user, &retained->traffic);
     if (!retained->reply) {
         conn->broken = true; /* the client must not wait forever for the missing reply */
-    } else if (conn->state != CONN_DEAD && !conn->broken) {
+    } else if (conn->state != CONN_DEAD && !conn->broken && retained->reply_bytes > 0) { /* else a lock or watch replies later */
         conn_set_reply_position(conn, retained->reply_bytes, retained->position);
-        conn_note_reply(conn, retained->request.message.op);
+        conn_note_reply(conn, retained->request.message.op, retained->needs_disk);
         conn_append(conn, retained->reply, retained->reply_bytes);
         retained->reply = NULL;
     }

@@ -143,6 +143,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         io->rights_version = atomic_load(&rights_version);
         for_each_conn(io, conn_renew_rights);
     }
+    conn_resume_name_waiters(io);
     if (io->close_requests_seen != atomic_load(&connected_users_close_requests)) {
         io->close_requests_seen = atomic_load(&connected_users_close_requests);
         for_each_conn(io, conn_close_if_requested);

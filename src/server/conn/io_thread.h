@@ -44,6 +44,7 @@ struct io_thread {
     uint32_t parked_count, parked_requests; /* Number of parked connections, and of those with a request awaiting admission (0 if nothing is in flight). */
     LIST_HEAD(, conn) awaiting; /* Connections whose output awaits confirmation by the backup or journal. */
     struct spin_for_backup spin_for_backup; /* State for busy-polling the backup's confirmation. */
+    struct task *name_waiters, *last_name_waiter; /* Retained requests that wait for the name table, oldest first. */
     struct conn *resuming;     /* The parked connection that is currently being resumed. */
     uint32_t retained, in_flight; /* Retained and in-flight requests of all connections. */
     struct fair_queue slice_queue; /* Connections waiting for a time slice (time_slices.h). */
@@ -79,7 +80,7 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn);
 /** Makes the thread evict the surplus connections of its tenants. Thread-safe. */
 void io_thread_request_eviction(struct io_thread *io);
 
-/** Wakes the thread after rights_reload() or a change of connected_users_close_requests. Thread-safe. */
+/** Wakes the thread after rights_reload(), a fetch of the name table, or a change of connected_users_close_requests. Thread-safe. */
 void io_thread_wake(struct io_thread *io);
 
 /** Notifies the thread that the backup or journal has confirmed more records (feed.h). Thread-safe. */

@@ -6,6 +6,7 @@
 #include "core/snapshot/number.h"
 #include "server/journal/writer.h"
 #include "server/migration/shared.h"
+#include "server/names/name_fetcher.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"
 #include "server/request/feed.h"
@@ -52,6 +53,14 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
 {
     const struct node *node = executor->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
+    struct err err;
+    if (!reply->caller->awaited_fetch && name_fetcher_is_needed(node->names)) { /* rights by name must end before the memory is reused */
+        reply->wait.kind = WAIT_NAMES;
+        reply->wait.fetch = name_fetcher_request(node->names, NAME_FETCH_FOR_REUSE);
+        return EXECUTED_WAIT;
+    }
+    if (reply->caller->awaited_fetch && name_fetcher_get_result(node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_REUSE, &err) != MCOMP_OK)
+        return reply_fail(node, request, reply, err.code, err.text);
     legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
@@ -90,6 +99,7 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
             return journal_code;
         lock_service_revoke_all(node->locks, writer);
         migration_forget_verdicts(node->migration);
+        name_fetcher_discard(node->names);
         raise_round(node, restore.round);
     }
     enum mcomp_status code = restore_gate_serve(node->gate, id, &manual, &restore, err);

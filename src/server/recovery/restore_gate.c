@@ -99,6 +99,13 @@ void restore_gate_renew_region_epoch(struct restore_gate *gate)
     pthread_mutex_unlock(&gate->lock);
 }
 
+void restore_gate_wait_for_requests(struct restore_gate *gate)
+{
+    pthread_mutex_lock(&gate->lock);
+    gate_grace(&gate->gate);
+    pthread_mutex_unlock(&gate->lock);
+}
+
 /* ---- claims ---- */
 
 static bool is_claimed_locked(const struct restore_gate *gate, uint64_t id)

@@ -39,6 +39,9 @@ const char *restore_gate_format_reason(struct restore_gate *gate, char text[REST
 /** Starts a new region epoch (segment_region_epoch), and waits until all requests that saw an older one have left the gate. */
 void restore_gate_renew_region_epoch(struct restore_gate *gate);
 
+/** Waits until all requests that are inside the gate have left it. Others may enter meanwhile. */
+void restore_gate_wait_for_requests(struct restore_gate *gate);
+
 /** Handles a late discovery that a serving node lost its memory. Drains data requests, and keeps the gate closed if segment_lose() succeeds, which *lost
  *  reports. Returns false, doing nothing, if a snapshot is in progress or the gate is already closed. */
 MUST_CHECK bool restore_gate_report_loss(struct restore_gate *gate, bool *lost);

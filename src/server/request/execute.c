@@ -12,6 +12,7 @@
 #include "server/conn/tenants.h"
 #include "server/journal/writer.h"
 #include "server/names/directory_guard.h"
+#include "server/names/name_check.h"
 #include "server/request/feed.h"
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
@@ -130,6 +131,31 @@ static __attribute__((noinline)) enum execute_result run_guarded(const struct ex
     return run_operation(view.is_needed ? &filtering : executor, request, payload, reply);
 }
 
+/** Like run_operation(), for a user with patterns. The name table may change at any time, so each attempt is authorized anew. */
+static __attribute__((noinline)) enum execute_result run_by_name(const struct executor *executor, const struct wire_request *request, uint64_t payload,
+                                                                 struct reply *reply)
+{
+    struct executor refusing;
+    struct err err;
+    enum name_verdict verdict = name_check_request(executor, request, reply, &err);
+    bool is_transaction = server_operations[request->op].flags & OP_CLIENT;
+    if (verdict == NAME_MUST_WAIT)
+        return EXECUTED_WAIT;
+    if (verdict == NAME_REFUSED || (verdict == NAME_REFUSED_IF_NEW && !is_transaction))
+        return reply_fail(executor->node, request, reply, err.code, err.text);
+    if (verdict == NAME_REFUSED_IF_NEW) {
+        refusing = *executor;
+        refusing.refusal = &err;
+        executor = &refusing;
+    }
+    bool is_guarded = !executor->refusal && directory_guard_applies(executor->node, reply->caller);
+    enum execute_result executed = is_guarded ? run_guarded(executor, request, payload, reply) : run_operation(executor, request, payload, reply);
+    /* The epoch changes when a table takes rights away. The request must then be checked again, and stop observing the memory. */
+    if (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_PAGE && !reply->wait.region_epoch)
+        reply->wait.region_epoch = segment_region_epoch(executor->node->segment);
+    return executed;
+}
+
 static enum execute_result reject_request(const struct executor *executor, const struct wire_request *request, struct reply *reply,
                                     enum mcomp_status status, const char *text)
 {
@@ -208,6 +234,7 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_DICT_GET_MANY:
     case WIRE_OP_DICT_PEEK:
     case WIRE_OP_JOB_GET:
+    case WIRE_OP_LIST_REGIONS:
     case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */
     case WIRE_OP_DICT_SCAN: return journal_position_of_part(node, request->full->dict_scan->part);
     case WIRE_OP_JOB_SCAN: return journal_position_of_part(node, request->full->job_scan->part);
@@ -215,6 +242,19 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_OPEN_PART: return creates_structure(request) ? UINT64_MAX : journal_position_of_part(node, request->full->open_part->part);
     default: return UINT64_MAX;
     }
+}
+
+/** Returns true for the steps by which memory gets a new owner. With rights by name, a power cut must not bring back the old owner, or its bytes. */
+static bool changes_owners(const struct node *node, const struct wire_request *request)
+{
+    if (request->op != WIRE_OP_EXECUTE) /* a Prepare always waits for the disk */
+        return request->op == WIRE_OP_NEW_REGION_EPOCH;
+    uint64_t header = region_header_address(config_grid_bytes(node->config));
+    for (const struct txn_item *item = request->txn->items; item < request->txn->items + request->txn->item_count; item++) {
+        if (item->address == header && txn_item_changes(item))
+            return true;
+    }
+    return false;
 }
 
 /** Returns true if the request must be treated as a write while the journal is failing. */
@@ -268,7 +308,7 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     uint32_t ticket = 0;
     reply->data = NULL;
     reply->status = MCOMP_OK;
-    reply->aborted = false;
+    reply->aborted = reply->needs_disk = false;
     reply->position = UINT64_MAX;
     enum mcomp_status code = op_check(node, reply->caller, request, &err);
     if (code != MCOMP_OK)
@@ -289,10 +329,12 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum execute_result executed = directory_guard_applies(node, reply->caller) ? run_guarded(executor, request, payload, reply)
-                                                                                : run_operation(executor, request, payload, reply);
+    enum execute_result executed = is_checked_by_name(reply->caller, operation)   ? run_by_name(executor, request, payload, reply)
+                                   : directory_guard_applies(node, reply->caller) ? run_guarded(executor, request, payload, reply)
+                                                                                  : run_operation(executor, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
-        reply->position = journal_position_of(node, request, reply);
+        reply->needs_disk = rights_use_patterns() && changes_owners(node, request);
+        reply->position = reply->needs_disk ? UINT64_MAX : journal_position_of(node, request, reply);
         may_reply = executed != EXECUTED_DONE || !reveals_unjournaled_data(node, request, reply);
     }
     if (executed == EXECUTED_DONE && may_reply)
@@ -369,6 +411,14 @@ static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, ui
     return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length) : wire_put_write_result(out, message->id);
 }
 
+/** Checks the caller's rights by range and by name. *access caches the last region, since most requests of a batch use the same one. */
+static ALWAYS_INLINE bool may_access(const struct node *node, const struct caller *caller, struct name_access *access, bool write, uint64_t from, uint64_t to)
+{
+    if (caller->has_patterns && !name_access_covers(access, write, from, to))
+        *access = name_check_get_access(node, caller, from);
+    return (caller->has_patterns && name_access_covers(access, write, from, to)) || rights_cover_range(caller->rights, write, from, to);
+}
+
 unsigned execute_short(const struct executor *executor, const struct request *request, unsigned count, struct reply *reply)
 {
     const struct node *node = executor->node;
@@ -381,7 +431,7 @@ unsigned execute_short(const struct executor *executor, const struct request *re
     uint8_t *out = reply->at;
     struct request_totals reads = {0}, writes = {0};
     unsigned done = 0;
-    struct err refusal; /* unused: execute() reports the error */
+    struct name_access access = {0}; /* of the last region that was looked up by name */
     for (; done < count && is_plain(node, request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;
@@ -390,7 +440,7 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         bool is_read = message->op == WIRE_OP_READ;
         if (__builtin_expect(is_guarded, 0) && legacy_guard_may_deny(node, message->address, length, !is_read))
             break;
-        if (caller->rights && rights_check(caller->rights, !is_read, message->address, message->address + length, &refusal) != MCOMP_OK)
+        if (caller->rights && !may_access(node, caller, &access, !is_read, message->address, message->address + length))
             break;
         if (caller->rights && !is_read && directory_guard_is_near(node, message->address + length) && directory_guard_applies(node, caller))
             break;

@@ -11,6 +11,7 @@
 #include "base/lock_guard.h"
 #include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
+#include "server/names/name_check.h"
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -237,9 +238,10 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
 static bool may_hold_cb(void *arg UNUSED, const struct lockmgr_conn *lock_conn, uint64_t address)
 {
     const struct conn *conn = (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
-    struct err err;
-    return !conn->rights || (rights_check(conn->rights, false, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK &&
-                             rights_check(conn->rights, true, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK);
+    uint64_t end = address + ATOMIC_WORD_BYTES;
+    if (conn->caller.has_patterns)
+        return name_check_could_write(&conn->io->server->node, conn->rights, address, end);
+    return !conn->rights || (rights_cover_range(conn->rights, false, address, end) && rights_cover_range(conn->rights, true, address, end));
 }
 
 /* ---- request handlers ---- */
@@ -310,6 +312,13 @@ enum execute_result run_release(const struct executor *executor, const struct wi
     enum lockmgr_result outcome = lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
     return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
+}
+
+bool lock_service_has_ticket(struct lock_service *locks, const struct caller *caller, const struct wire_request *release)
+{
+    const struct lock_owner_id id = owner_id_of(caller, &release->full->release->owner);
+    LOCK_GUARD(&locks->lock);
+    return lockmgr_has_ticket(locks->owners, &id, release->full->release->ticket, release->address);
 }
 
 uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)
@@ -445,6 +454,13 @@ void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
 {
     acquire_service(locks, writer);
     lockmgr_on_restore(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
+    release_service(locks);
+}
+
+void lock_service_revoke_range(struct lock_service *locks, uint64_t from, uint64_t to)
+{
+    pthread_mutex_lock(&locks->lock); /* needs no writer index, since no lock word is written */
+    lockmgr_reset_range(locks->owners, from, to, clock_mono_ns());
     release_service(locks);
 }
 

@@ -13,6 +13,7 @@ struct dict_read_bitmap;
 struct journal_writer;
 struct migration_shared;
 struct region_service;
+struct name_fetcher;
 struct structure_table;
 struct waiting;
 
@@ -43,6 +44,7 @@ struct node {
     struct structure_table *structures; /* NULL if structures are not tracked. */
     struct migration_shared *migration; /* NULL if structures never migrate. */
     struct region_service *regions;     /* NULL without TLS, and on nodes that do not hold the region directory. */
+    struct name_fetcher *names;  /* NULL without TLS. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };

@@ -34,7 +34,8 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_CHECK_NAME] = {"check-name", OTHER, QUERY, RIGHT_TO_CONNECT, check_check_name, zero_size, small_reply_size, run_check_name},
     [WIRE_OP_QUOTAS] = {"quotas", OTHER, READS | OP_SLOW, RIGHT_TO_CONNECT, check_nothing, zero_size, small_reply_size, run_quotas},
 
-    [WIRE_OP_LIST_REGIONS] = {"list-regions", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_LIST_REGIONS] = {"list-regions", OTHER, OP_IDEMPOTENT | OP_SLOW, RIGHT_TO_CONNECT, check_list_regions, zero_size, small_reply_size,
+                              run_list_regions},
 
     [WIRE_OP_READ] = {"read", COUNTER(read), READS | OP_LOGGED, RIGHT_TO_READ, check_range, range_payload_size, read_reply_size, run_read},
     [WIRE_OP_WRITE] = {"write", COUNTER(write), WRITES, RIGHT_TO_WRITE, check_range, range_payload_size, header_reply_size, run_write},

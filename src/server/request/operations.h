@@ -142,6 +142,9 @@ operation_check check_change_region, check_check_name;
 operation_run run_change_region, run_check_name;
 /* op_quota.c */
 operation_run run_quotas;
+/* op_list_regions.c */
+operation_check check_list_regions;
+operation_run run_list_regions;
 /* watch.c */
 operation_check check_watch;
 operation_run run_watch;

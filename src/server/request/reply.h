@@ -38,6 +38,7 @@ struct reply {
     uint32_t ticket;             /* Restore gate ticket, released by execute_finish_direct_read(). */
     uint64_t position;           /* The reply depends only on records before this position. See conn_set_reply_position(). */
     enum mcomp_status status;
+    bool needs_disk;             /* The reply must wait for the journal's disk, even with journal = "1s". */
     bool aborted;                /* The request was a transaction that aborted. The operation log shows it as ABORTED. */
 };
 

@@ -31,8 +31,7 @@ static const char *grow_reply(struct reply *reply, uint64_t bytes)
 
 static bool may_write(const struct rights *rights, const struct wire_request *message)
 {
-    struct err err;
-    return !rights || rights_check(rights, true, message->address, message->address + message->length, &err) == MCOMP_OK;
+    return !rights || rights_cover_range(rights, true, message->address, message->address + message->length);
 }
 
 /** Sets kept->refusal if the client has lost rights or the deadline has passed. */
@@ -47,7 +46,7 @@ static void check_deadline_and_rights(struct retained_request *retained)
     }
 }
 
-/** Executes a retained request on a worker. */
+/** Executes a retained request on a worker, or on its I/O thread if the operation can only run there. */
 static void run_request(struct task *task, const struct executor *worker)
 {
     struct retained_request *retained = (struct retained_request *)task;
@@ -77,6 +76,7 @@ static void run_request(struct task *task, const struct executor *worker)
     retained->waiter.wait = reply.wait;
     retained->reply_bytes = (size_t)(reply.at - retained->reply);
     retained->position = reply.position;
+    retained->needs_disk = reply.needs_disk;
     if (retained->must_wait) {
         free(retained->reply);
         retained->reply = NULL;

@@ -39,6 +39,8 @@ struct caller {
     struct restore_gate_claim *claim; /* The connection's restore claim, or NULL if any needed claim was already made. */
     struct traffic *traffic;          /* Counters that the executing thread updates. */
     struct oplog_client client;
+    uint64_t awaited_fetch;           /* Set only in a retained request: the fetch of the name table that it has waited for. */
+    bool has_patterns;                /* Has rights by name, which are checked inside the restore gate before each attempt. */
     bool hello_done;                  /* The connection's Hello has been answered. */
     bool supports_growth;             /* The client set Hello.supports_growth. */
     bool may_monitor;                 /* May see the activity of other users. */
@@ -69,6 +71,7 @@ struct retained_request {
     enum mcomp_status status;  /* Status of the reply. */
     uint8_t *reply;            /* owned; NULL on return means out of memory, and the connection is closed */
     size_t reply_bytes;
+    bool needs_disk;       /* See struct reply. */
     uint64_t position;     /* See conn_set_reply_position(). */
 };
 

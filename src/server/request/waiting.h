@@ -29,12 +29,13 @@ struct segment;
 #define WAIT_MIGRATION_NS UINT64_C(1000000000) /* A request that waits for space repeats its demand after this long. */
 
 enum wait_kind {
-    WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it is the only one that counts as in flight. */
+    WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it counts as in flight. */
     WAIT_LINE, /* A prepared transaction has locked a line (64 bytes) that the request needs. */
     WAIT_PAGE, /* The request waits for the contents of a page to change. */
     WAIT_LOCK, /* A lock is held. The lock service orders these requests and answers them. */
     WAIT_JOB,  /* A job queue has no available job. Waiters for the same queue are served in order. */
     WAIT_MIGRATION, /* A structure is sealed, or waits for more space. */
+    WAIT_NAMES, /* The request waits for a fetch of the name table. Its I/O thread keeps it, and it counts as in flight. */
     WAIT_KINDS
 };
 
@@ -47,6 +48,7 @@ struct wait_condition {
     uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. MIGRATION: see waiting_migration_notifications(). */
     uint64_t until_ns;    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
     uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
+    uint64_t fetch;     /* NAMES: the number of the fetch. */
     uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION, PAGE: when to try again in any case; 0 for
                            a PAGE that has no such time. */
 };

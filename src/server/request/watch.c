@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "server/conn/io_thread.h"
 #include "server/conn/time_slices.h"
+#include "server/names/name_check.h"
 #include "server/request/execute.h"
 
 #define REPLY_BYTES (WATCH_REPLY_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
@@ -20,6 +21,7 @@ struct watch {
     uint64_t from_ns;        /* Monotonic time before which changes are not reported. */
     uint64_t until_ns;       /* Monotonic time at which it is answered even without changes. */
     uint64_t region_epoch;   /* Region epoch from the request. */
+    uint64_t checked_epoch;  /* Region epoch in which the client's rights by name were last checked. */
     uint32_t pages;          /* Number of pages that the range touches. */
     bool evicted;          /* Its pages are no longer counted, and the next poll answers it. */
     uint64_t seen[];         /* Version of each page that the client has seen. */
@@ -119,6 +121,7 @@ static struct watch *create_watch(const struct node *node, const struct wire_req
     uint64_t now_ns = clock_mono_ns();
     *watch = (struct watch){.id = request->id, .offset = params->address - node->base, .length = params->length, .from_ns = now_ns + WATCH_DELAY_NS,
                             .until_ns = now_ns + (uint64_t)params->wait_ms * 1000000u, .region_epoch = request->region_epoch, .pages = pages};
+    watch->checked_epoch = segment_region_epoch(node->segment);
     if (params->n_seen && (params->segment_id == 0 || params->segment_id == segment_info(node->segment).id))
         memcpy(watch->seen, params->seen, params->n_seen * sizeof watch->seen[0]);
     return watch;
@@ -233,6 +236,16 @@ void watch_free_all(struct conn *conn)
     }
 }
 
+/** Returns true if the name table no longer allows the watch. The epoch changes whenever a table takes rights away. */
+static bool has_lost_rights(const struct conn *conn, struct watch *watch)
+{
+    const struct node *node = &conn->io->server->node;
+    if (!conn->caller.has_patterns || watch->checked_epoch == segment_region_epoch(node->segment))
+        return false;
+    watch->checked_epoch = segment_region_epoch(node->segment);
+    return !name_check_may_read(node, conn->rights, node->base + watch->offset, node->base + watch->offset + watch->length);
+}
+
 void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
 {
     for (struct watch **at = &conn->watches, *watch; (watch = *at) != NULL && !time_slice_is_over(conn->io);) {
@@ -242,6 +255,8 @@ void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
             conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
         } else if (has_stale_region_epoch(&conn->io->server->node, watch->region_epoch)) {
             conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
+        } else if (has_lost_rights(conn, watch)) {
+            put_reply(conn, watch, NULL, 0, 0); /* the client's next Watch gets the reason */
         } else if ((!expired && now_ns < watch->from_ns) || !reply_with_changes(conn, watch)) {
             if (!expired) {
                 at = &watch->next;

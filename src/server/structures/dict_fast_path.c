@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "server/names/name_check.h"
 #include "server/journal/writer.h"
 #include "server/names/directory_guard.h"
 #include "server/structures/dict_lookup.h"
@@ -78,8 +79,11 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     if (target->dict.cache)
         batch->reads = node->cache_reads;
     uint64_t from = part->address, to = from + part->length;
-    target->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
-    target->may_write = target->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
+    const struct name_access access = batch->caller->has_patterns ? name_check_get_access(node, batch->caller, from) : (struct name_access){0};
+    target->may_read = !rights || name_access_covers(&access, false, from, to) || rights_cover_range(rights, false, from, to);
+    if (!target->may_read)
+        return;
+    target->may_write = !rights || name_access_covers(&access, true, from, to) || rights_cover_range(rights, true, from, to);
     bool is_longest = structure_table_register(node->structures, target->dict.id, target->structure.offset, target->structure.length);
     target->may_write &= !dict_is_sealed(header);
     target->may_write &= (target->structure.offset + target->dict.first) % DICT_BLOCK_BYTES == 0; /* A damaged header can make a block span two stripes. */

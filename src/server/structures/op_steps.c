@@ -279,7 +279,9 @@ static enum execute_result run_locked(const struct executor *executor, const str
 {
     struct err err;
     uint64_t notifications = waiting_migration_notifications(executor->node->waiting);
-    enum segment_outcome outcome = execute_with_long_values(executor, reply, txn, &err);
+    if (executor->refusal)
+        err = *executor->refusal;
+    enum segment_outcome outcome = executor->refusal ? SEGMENT_UNDONE : execute_with_long_values(executor, reply, txn, &err);
     if (outcome == SEGMENT_MIGRATING)
         outcome = prepare_migration_wait(executor, txn, notifications, &reply->wait);
     if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->result.fresh)))
@@ -315,7 +317,7 @@ static enum execute_result run_txn(const struct executor *executor, const struct
         txn->result = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
         return write_outcome(executor, request, reply, txn);
     }
-    if (txn->may_wait && has_earlier_waiters(executor, txn, reply)) {
+    if (txn->may_wait && !executor->refusal && has_earlier_waiters(executor, txn, reply)) {
         reply->wait = (struct wait_condition){.kind = WAIT_JOB, .location = job_queue_header_offset(&txn->steps->structure), .until_ns = reply->wait.until_ns,
                                               .due_ns = 1};
         return EXECUTED_WAIT;

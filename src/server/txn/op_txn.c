@@ -358,6 +358,8 @@ enum execute_result run_items(const struct executor *executor, const struct wire
 {
     struct segment_items items;
     enum execute_result executed;
+    if (executor->refusal)
+        return reject_transaction(executor, request, reply, executor->refusal->code, executor->refusal->text);
     do {
         if (request->txn->wait_ms && has_to_wait(executor, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;

@@ -90,12 +90,13 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
     "check_name": ({"name": "x"}, READERS | {"clerk"}),
     "quotas": ({"user": "eve"}, MONITORS),
+    "list_regions": ({"cached": True}, NODES),
     "restore_lost": ({"restore_id": 1}, RESTORERS),
     "restore_data": ({"restore_id": 1, "zeros": 4096}, RESTORERS),
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
     "restore_begin": ({"restore_id": 1}, RESTORERS),
 }
-NOT_VIA_GATEWAY = {"hello", "recover", "end_copies", "end_clients", "restore_lost", "restore_data", "restore_end", "restore_begin"}
+NOT_VIA_GATEWAY = {"hello", "list_regions", "recover", "end_copies", "end_clients", "restore_lost", "restore_data", "restore_end", "restore_begin"}
 # For each operation of snapshot.proto: a request to the snapshot process, and the users who may send it.
 SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "freeze": ({}, NODES),

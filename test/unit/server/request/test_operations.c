@@ -50,6 +50,7 @@ static const struct expected {
     {"drop_region", "drop-region", "other", false, true},
     {"check_name", "check-name", "other", false, true},
     {"quotas", "quotas", "other", false, true},
+    {"list_regions", "list-regions", "other", false, true},
     {"take", "take", "other", true, true},
     {"release", "release", "other", true, true},
     {"keep_owner", "keep-owner", "other", false, true},

@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/names/name_fetcher.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "base/log.h"
+#include "net/daemon/rights.h"
+#include "server/recovery/restore_gate.h"
+#include "server/recovery/survey.h"
+#include "server/request/lock_service.h"
+#include "server/structures/structure_table.h"
+
+#define POLL_NS UINT64_C(1000000000)
+#define TIMEOUT_MS 2000u               /* of a fetch's first attempt. The second gets twice as long */
+#define CONNECT_TIMEOUT_MS 5000u
+#define PACE_NS UINT64_C(10000000)     /* average interval between fetches that find no change, when requests keep asking for more */
+#define BURST 16u                      /* this many such fetches may run without a pause */
+#define REASON_BYTES 240u
+
+struct name_fetcher {
+    _Atomic(const struct name_table *) published; /* `table`, or NULL while that must grant nothing; stored under the lock */
+    _Atomic uint64_t finished;                    /* number of the last finished fetch; stored under the lock */
+    _Atomic bool stopping;
+    struct name_fetcher_options options;
+    pthread_t thread;
+    bool has_thread;
+
+    /* private to the thread */
+    struct mcomp *grid;
+    uint32_t node_count; /* when `grid` was opened */
+    uint64_t poll_ns;    /* monotonic time of the next poll */
+    uint64_t paced_ns;   /* grows by PACE_NS with each fruitless fetch, and may run BURST intervals ahead of the clock */
+
+    pthread_mutex_t lock; /* guards the fields below */
+    pthread_cond_t changed;
+    struct name_table *table; /* owned; only the thread replaces it */
+    bool is_discarded;        /* `table` is from before a restore */
+    bool is_active;           /* a table exists or is being fetched */
+    uint64_t memory_id;
+    uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
+    uint64_t succeeded;       /* the last fetch that got the current entries */
+    uint64_t revoked;         /* the last fetch after which no older table granted rights */
+    char reason[REASON_BYTES]; /* why the last fetch failed; empty if it did not */
+};
+
+/* ---- replacing the table ---- */
+
+/** Returns true if the region's memory no longer belongs to it. Data that was merely named stays as it is, unless users had rights to it by that name. */
+static bool is_vacated(const struct listed_region *region, const struct name_table *after)
+{
+    return region->entry.state == REGION_IN_USE && (region->grants_rights || !region->entry.info.in_place) && !name_table_find_successor(after, &region->entry);
+}
+
+/** Ends the locks in a vacated region, whose waiters would write to it, and stops background work on its structure. */
+static void vacate(const struct node *node, const struct mcomp_region_info *info)
+{
+    struct structure_record record;
+    lock_service_revoke_range(node->locks, info->address, info->address + info->bytes);
+    for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
+        if (structure_table_get(node->structures, i, &record) && node->base + record.offset - info->address < info->bytes)
+            structure_table_remove(node->structures, i, record.id);
+    }
+}
+
+/** Ends what the old table allowed and the new one does not. No request may still be using the old table. */
+static void end_lost_rights(const struct node *node, const struct name_table *before, const struct name_table *after)
+{
+    bool has_lost = false;
+    for (size_t i = 0; i < before->listing.count; i++) {
+        const struct listed_region *region = &before->listing.region[i], *successor = name_table_find_successor(after, &region->entry);
+        has_lost |= region->grants_rights && !(successor && successor->grants_rights);
+        if (is_vacated(region, after))
+            vacate(node, &region->entry.info);
+    }
+    if (has_lost) { /* waiting requests and watches are checked again, and clients verify their handles */
+        restore_gate_renew_region_epoch(node->gate);
+        waiting_notify_change(node->waiting);
+    }
+}
+
+/** Publishes a table, which may be NULL or the current one. Returns false if the node was restored since the fetch began. */
+static bool publish(struct name_fetcher *fetcher, struct name_table *table, uint64_t memory_id)
+{
+    const struct node *node = fetcher->options.node;
+    pthread_mutex_lock(&fetcher->lock);
+    struct name_table *old = fetcher->table;
+    bool is_current = memory_id == fetcher->memory_id, was_discarded = fetcher->is_discarded;
+    if (is_current) {
+        fetcher->table = table;
+        fetcher->is_discarded = false;
+        atomic_store(&fetcher->published, table);
+    }
+    pthread_mutex_unlock(&fetcher->lock);
+    if (table == old)
+        return is_current;
+    if (is_current && old) {
+        restore_gate_wait_for_requests(node->gate);
+        if (table && !was_discarded) /* otherwise a reload or the restore has ended the rights */
+            end_lost_rights(node, old, table);
+    }
+    name_table_free(is_current ? old : table);
+    return is_current;
+}
+
+/** Makes the table grant nothing until the next successful fetch. */
+static void suspend(struct name_fetcher *fetcher)
+{
+    pthread_mutex_lock(&fetcher->lock);
+    atomic_store(&fetcher->published, NULL);
+    pthread_mutex_unlock(&fetcher->lock);
+    restore_gate_wait_for_requests(fetcher->options.node->gate);
+}
+
+/* ---- the thread ---- */
+
+static void disconnect(struct name_fetcher *fetcher)
+{
+    mcomp_close(fetcher->grid);
+    fetcher->grid = NULL;
+}
+
+static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t known_version, struct region_listing *listing, struct mcomp_error *error)
+{
+    const struct name_fetcher_options *options = &fetcher->options;
+    const struct config *config = options->node->config;
+    const struct region_listing_query query = {.node = options->node->number, .known_version = known_version, .cancel = &fetcher->stopping};
+    uint32_t node_count = config_node_count(config);
+    enum mcomp_status status = MCOMP_OK;
+    if (node_count != fetcher->node_count)
+        disconnect(fetcher);
+    fetcher->node_count = node_count;
+    if (!fetcher->grid)
+        status = survey_connect_with_timeout(&fetcher->grid, CONNECT_TIMEOUT_MS, config, query.node, options->is_second, options->listen_at, error);
+    if (status != MCOMP_OK)
+        return status;
+    status = region_listing_fetch(fetcher->grid, &query, listing, TIMEOUT_MS, error);
+    if (status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_UNAVAILABLE) /* it may have been this machine that stalled */
+        status = region_listing_fetch(fetcher->grid, &query, listing, 2 * TIMEOUT_MS, error);
+    if (status == MCOMP_UNIMPLEMENTED) /* an older server does not guard the directory, so no entry can be trusted */
+        *listing = (struct region_listing){.is_unchanged = fetcher->table && !fetcher->table->listing.version};
+    else if (status != MCOMP_OK)
+        return status;
+    return MCOMP_OK;
+}
+
+/** Fetches the entries, and sets *table to a new table, or to the current one if they have not changed. */
+static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_discarded, struct name_table **table, struct mcomp_error *error)
+{
+    struct region_listing listing;
+    enum mcomp_status status = fetch_listing(fetcher, fetcher->table && !is_discarded ? fetcher->table->listing.version : 0, &listing, error);
+    if (status != MCOMP_OK)
+        return status;
+    *table = listing.is_unchanged ? fetcher->table : name_table_create(&listing);
+    if (listing.is_unchanged)
+        region_listing_free(&listing);
+    snprintf(error->text, sizeof error->text, "out of memory");
+    return *table ? MCOMP_OK : MCOMP_RESOURCE_EXHAUSTED;
+}
+
+static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status status, const struct mcomp_error *error)
+{
+    if (status != MCOMP_OK && status != MCOMP_CANCELLED && !fetcher->reason[0])
+        log_line(LOG_INFO, "names", "fetch", "", "cannot read the region directory, so users with names can use only the regions known so far: %s",
+                 error->text);
+    else if (status == MCOMP_OK && fetcher->reason[0])
+        log_line(LOG_INFO, "names", "fetch", "", "the region directory can be read again");
+    snprintf(fetcher->reason, sizeof fetcher->reason, "%.*s", (int)sizeof fetcher->reason - 1, status == MCOMP_OK ? "" : error->text);
+}
+
+/** Runs one fetch, or frees the table if no user has patterns any more. Called with the lock held, which it releases meanwhile. */
+static void run_fetch(struct name_fetcher *fetcher)
+{
+    uint64_t number = ++fetcher->started, memory_id = fetcher->memory_id;
+    bool is_needed = rights_use_patterns(), is_discarded = fetcher->is_discarded, is_for_reuse = fetcher->requested_for_reuse > fetcher->finished;
+    struct name_table *table = NULL;
+    struct mcomp_error error;
+    fetcher->is_active |= is_needed;
+    pthread_mutex_unlock(&fetcher->lock);
+
+    if (!is_needed)
+        disconnect(fetcher);
+    enum mcomp_status status = is_needed ? fetch_table(fetcher, is_discarded, &table, &error) : MCOMP_OK;
+    bool is_fruitless = status != MCOMP_OK || table == fetcher->table;
+    bool is_outdated = status == MCOMP_OK && !publish(fetcher, table, memory_id);
+    /* A recovery renews epochs while it restores the directory. No entries can be fetched then, so the old ones must stop counting. */
+    bool suspends = status == MCOMP_FAILED_PRECONDITION && is_for_reuse;
+    if (suspends)
+        suspend(fetcher);
+    uint64_t now_ns = clock_mono_ns();
+    fetcher->poll_ns = is_outdated ? now_ns : now_ns + POLL_NS;
+    if (is_fruitless)
+        fetcher->paced_ns = (fetcher->paced_ns > now_ns ? fetcher->paced_ns : now_ns) + PACE_NS;
+
+    pthread_mutex_lock(&fetcher->lock);
+    if (is_outdated)
+        return;
+    record_result_locked(fetcher, status, &error);
+    fetcher->is_active = is_needed;
+    fetcher->succeeded = status == MCOMP_OK ? number : fetcher->succeeded;
+    fetcher->revoked = status == MCOMP_OK || suspends ? number : fetcher->revoked;
+    if ((status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED) && fetcher->requested > number) /* do not make them wait as long again */
+        number = fetcher->started = fetcher->requested;
+    bool is_awaited = fetcher->requested > fetcher->finished;
+    atomic_store(&fetcher->finished, number);
+    if (is_awaited)
+        fetcher->options.on_finished(fetcher->options.arg);
+}
+
+static uint64_t next_fetch_ns_locked(const struct name_fetcher *fetcher)
+{
+    if (fetcher->requested_for_reuse > fetcher->finished)
+        return 0;
+    if (fetcher->requested <= fetcher->finished)
+        return fetcher->poll_ns;
+    return fetcher->paced_ns > BURST * PACE_NS ? fetcher->paced_ns - BURST * PACE_NS : 0;
+}
+
+static void *fetcher_main(void *arg)
+{
+    struct name_fetcher *fetcher = arg;
+    (void)pthread_setname_np(pthread_self(), "names");
+    pthread_mutex_lock(&fetcher->lock);
+    while (!atomic_load(&fetcher->stopping)) {
+        uint64_t due_ns = next_fetch_ns_locked(fetcher);
+        if (clock_mono_ns() >= due_ns)
+            run_fetch(fetcher);
+        else
+            (void)clock_cond_wait(&fetcher->changed, &fetcher->lock, due_ns);
+    }
+    pthread_mutex_unlock(&fetcher->lock);
+    disconnect(fetcher);
+    return NULL;
+}
+
+/* ---- for other threads ---- */
+
+const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetcher)
+{
+    return atomic_load(&fetcher->published);
+}
+
+const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
+{
+    pthread_mutex_lock(&fetcher->lock);
+    return fetcher->is_discarded ? NULL : fetcher->table;
+}
+
+void name_fetcher_unlock_table(struct name_fetcher *fetcher)
+{
+    pthread_mutex_unlock(&fetcher->lock);
+}
+
+bool name_fetcher_is_needed(struct name_fetcher *fetcher)
+{
+    if (!fetcher)
+        return false;
+    LOCK_GUARD(&fetcher->lock);
+    return fetcher->is_active || rights_use_patterns();
+}
+
+uint64_t name_fetcher_request(struct name_fetcher *fetcher, enum name_fetch_purpose purpose)
+{
+    LOCK_GUARD(&fetcher->lock);
+    fetcher->requested = fetcher->started + 1;
+    if (purpose == NAME_FETCH_FOR_REUSE)
+        fetcher->requested_for_reuse = fetcher->requested;
+    pthread_cond_signal(&fetcher->changed);
+    return fetcher->requested;
+}
+
+bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetch)
+{
+    return atomic_load(&fetcher->finished) >= fetch;
+}
+
+enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err)
+{
+    LOCK_GUARD(&fetcher->lock);
+    if ((purpose == NAME_FETCH_FOR_REUSE ? fetcher->revoked : fetcher->succeeded) >= fetch)
+        return MCOMP_OK;
+    if (atomic_load(&fetcher->stopping))
+        return err_set(err, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
+    return err_set(err, MCOMP_UNAVAILABLE, "rights by name cannot be checked until node %" PRIu32 ", which holds the region directory, serves again: %s",
+                   fetcher->options.node->config->nodes - 1, fetcher->reason);
+}
+
+void name_fetcher_discard(struct name_fetcher *fetcher)
+{
+    if (!fetcher)
+        return;
+    LOCK_GUARD(&fetcher->lock);
+    atomic_store(&fetcher->published, NULL);
+    fetcher->is_discarded = true;
+    fetcher->memory_id++;
+    fetcher->succeeded = 0;
+    fetcher->requested = fetcher->started + 1;
+    pthread_cond_signal(&fetcher->changed);
+}
+
+uint64_t name_fetcher_get_memory_id(struct name_fetcher *fetcher)
+{
+    LOCK_GUARD(&fetcher->lock);
+    return fetcher->memory_id;
+}
+
+/* ---- startup and shutdown ---- */
+
+struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *options)
+{
+    struct name_fetcher *fetcher = calloc(1, sizeof *fetcher);
+    if (!fetcher)
+        return NULL;
+    fetcher->options = *options;
+    MC_ASSERT(getrandom(&fetcher->memory_id, sizeof fetcher->memory_id, 0) == (ssize_t)sizeof fetcher->memory_id); /* cannot fail after boot */
+    pthread_mutex_init(&fetcher->lock, NULL);
+    clock_cond_init(&fetcher->changed);
+    return fetcher;
+}
+
+enum mcomp_status name_fetcher_start(struct name_fetcher *fetcher, struct err *err)
+{
+    int rc = pthread_create(&fetcher->thread, NULL, fetcher_main, fetcher);
+    fetcher->has_thread = rc == 0;
+    return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread of the name table");
+}
+
+void name_fetcher_stop(struct name_fetcher *fetcher)
+{
+    if (!fetcher)
+        return;
+    pthread_mutex_lock(&fetcher->lock);
+    atomic_store(&fetcher->stopping, true);
+    pthread_cond_signal(&fetcher->changed);
+    pthread_mutex_unlock(&fetcher->lock);
+    if (!fetcher->has_thread)
+        return;
+    pthread_join(fetcher->thread, NULL);
+    atomic_store(&fetcher->finished, UINT64_MAX);
+    fetcher->options.on_finished(fetcher->options.arg);
+}
+
+void name_fetcher_free(struct name_fetcher *fetcher)
+{
+    if (!fetcher)
+        return;
+    name_table_free(fetcher->table);
+    pthread_cond_destroy(&fetcher->changed);
+    pthread_mutex_destroy(&fetcher->lock);
+    free(fetcher);
+}

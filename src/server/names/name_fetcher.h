@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The thread that keeps a node's name table current. It polls the directory's node once a second, and fetches at once when a request waits for that. It does
+ *  nothing while no user has patterns. See "The name table" in docs/internals/names.md.
+ *
+ *  Requests use the table only inside the restore gate. A fetch counts as finished when the new table is published and all requests that saw the old one have
+ *  left the gate. Fetches are numbered from 1, and never overlap. All functions except open, stop and free are thread-safe. */
+#ifndef SERVER_NAMES_NAME_FETCHER_H
+#define SERVER_NAMES_NAME_FETCHER_H
+
+#include "server/names/name_table.h"
+#include "server/request/node.h"
+
+struct name_fetcher_options {
+    const struct node *node;                 /* borrowed */
+    bool is_second;                          /* this is the node's second process */
+    const struct config_endpoint *listen_at; /* borrowed */
+    void (*on_finished)(void *arg);          /* called, on any thread, when a fetch that was requested has finished */
+    void *arg;
+};
+
+enum name_fetch_purpose {
+    NAME_FETCH_FOR_ACCESS, /* a request has an address that the table does not allow; such fetches are rate-limited */
+    NAME_FETCH_FOR_REUSE   /* memory is about to get a new owner */
+};
+
+/** Returns NULL if out of memory. */
+struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *options);
+/** Starts the thread. The node's lock service and I/O threads must be running. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status name_fetcher_start(struct name_fetcher *fetcher, struct err *err);
+/** Stops the thread. All pending and future fetches fail. Accepts NULL, as do name_fetcher_free() and name_fetcher_discard(). */
+void name_fetcher_stop(struct name_fetcher *fetcher);
+void name_fetcher_free(struct name_fetcher *fetcher);
+
+/** Returns the table that grants rights, or NULL if none does. It is valid until the calling thread leaves the restore gate. */
+const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetcher);
+
+/** Returns the last table that was fetched, even if it grants no rights at present, or NULL. It is valid until name_fetcher_unlock_table(), which must follow
+ *  soon in either case. Needs no restore gate. */
+const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher);
+void name_fetcher_unlock_table(struct name_fetcher *fetcher);
+
+/** Returns false if no table exists, and any later one will come from a fetch that has not started yet. Accepts NULL. */
+bool name_fetcher_is_needed(struct name_fetcher *fetcher);
+
+/** Requests a fetch that starts after this call, and returns its number. */
+uint64_t name_fetcher_request(struct name_fetcher *fetcher, enum name_fetch_purpose purpose);
+bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetch);
+
+/** Returns OK if a finished fetch, or a later one, has served its purpose. Errors: UNAVAILABLE. */
+MUST_CHECK enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err);
+
+/** Discards the table and the fetch in flight. Call it after a restore, while the restore gate is still closed. */
+void name_fetcher_discard(struct name_fetcher *fetcher);
+
+/** Returns a random number that changes with each name_fetcher_discard(). */
+uint64_t name_fetcher_get_memory_id(struct name_fetcher *fetcher);
+
+#endif
