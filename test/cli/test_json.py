@@ -99,7 +99,7 @@ class Json(unittest.TestCase):
             ("jobs work", "mails", "--count", 1, "--", "false"), ("jobs failed", "mails"), ("jobs get", "mails", 1), ("jobs cancel", "mails", 1),
             ("jobs put", "mails", "x", "--key", "k", "--every", "1h"), ("jobs remove", "mails", "--all"),
             ("jobs retry", "mails"), ("jobs take", "mails"), ("region show", "jobs/mails"),
-            ("region grow", "jobs", "128KiB"), ("region show", "jobs"), ("region drop", "jobs"))
+            ("region grow", "jobs", "128KiB"), ("region show", "jobs"), ("region trust", "jobs"), ("region drop", "jobs"))
         self.assertEqual({str(call[0]) for call in calls} | NOT_COVERED, set(commands()))
         for command, *operands in calls:
             for document in self.documents(*str(command).split(), *operands):

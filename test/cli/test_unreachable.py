@@ -79,7 +79,7 @@ class Silence(unittest.TestCase):
     COMMANDS = (("status",), ("doctor",), ("recover",), ("read", 0, 8), ("dump", 0, 8), ("write", 0, "--text", "x"), ("add", 0, 1), ("cas", 0, 1, 2),
                 ("txn list",), ("lock list", "a"), ("lock", "a", "--", "true"), ("map",), ("stats",), ("region list",),
                 ("dict get", "a", "b"), ("dict put", "a", "b", "c"), ("dict list", "a"),
-                ("region show", "a"), ("region create", "a", 8), ("region grow", "a", 8), ("region drop", "a"), ("load", __file__, 0),
+                ("region show", "a"), ("region create", "a", 8), ("region grow", "a", 8), ("region drop", "a"), ("region trust", "a"), ("load", __file__, 0),
                 ("save", 0, 8, "-"), ("bench", "--seconds", 1))
 
     def test_help_names_the_time_out_that_a_command_has(self):

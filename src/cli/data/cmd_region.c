@@ -9,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/data/quota_output.h"
 #include "cli/data/region_output.h"
+#include "cli/data/suspects.h"
 #include "cli/output/output.h"
 #include "client/end_use.h"
 
@@ -60,9 +61,10 @@ static enum cli_exit print_list(const struct cli *cli, struct mcomp *grid, struc
         count = keep_matching(list, count, quota);
     if (requested.count && own.count && strcmp(quota->user, own.users->user) != 0)
         cli_message(cli, "warning: the list has only the regions that user %s may see", own.users->user);
-    struct structure *structures = structure_inspect_all(grid, list, count, timeout_ms);
-    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid), quota) :
-                                      cli_quit(cli, CLI_FAILED, "out of memory");
+    struct structure *structures = suspects_inspect_regions(cli, grid, list, count);
+    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid), quota) : CLI_FAILED;
+    if (code == CLI_DONE)
+        suspects_print_advice(cli, structures, count);
     free(structures);
     quota_report_free(&requested);
     quota_report_free(&own);
@@ -117,8 +119,8 @@ static enum cli_exit run_show(const struct cli *cli, struct mcomp *grid, const v
     if (mcomp_region_open(grid, settings->name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     const struct mcomp_region_info *info = mcomp_region_info(region);
-    struct structure *structure = structure_inspect_all(grid, info, 1, cli_timeout_ms(cli));
-    enum cli_exit code = structure ? region_print(cli, info, structure, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
+    struct structure *structure = suspects_inspect_regions(cli, grid, info, 1);
+    enum cli_exit code = structure ? region_print(cli, info, structure, mcomp_segment_size(grid)) : CLI_FAILED;
     free(structure);
     mcomp_region_close(region);
     return code;

@@ -112,8 +112,8 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
     format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
-    snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
-             info->type[0] ? format_array(info, text) : structure_format_summary(&summary->structure, held));
+    const char *holds = info->type[0] ? format_array(info, text) : structure_format_summary(&summary->structure, held);
+    snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, summary->structure.is_suspect ? "SUSPECT" : holds);
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
     if (quota) {
         const char *access = quota_get_access(quota, info->name);
@@ -131,10 +131,11 @@ static json_t *region_json(const struct mcomp_region_info *info, const struct st
         json_array_append_new(shape, output_json_number(info->shape[i]));
     for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size; node++)
         json_array_append_new(nodes, json_integer((json_int_t)node));
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o}", "name", info->name, "address", output_json_number(info->address), "length",
-                     output_json_number(info->bytes), "nodes", nodes, "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id",
-                     output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
-                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null());
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o, s:b}", "name", info->name, "address", output_json_number(info->address),
+                     "length", output_json_number(info->bytes), "nodes", nodes, "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape,
+                     "id", output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
+                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null(),
+                     "suspect", structure->is_suspect);
 }
 
 static json_t *list_json(const struct mcomp_region_info *list, const struct structure *structures, size_t count, uint64_t segment_size,
@@ -209,5 +210,7 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     printf("created    %s\n", clock_format_utc(info->created_ns, text));
     if (info->in_place)
         puts("created over existing data, which stays when the region is dropped");
+    if (structure->is_suspect)
+        printf(REGION_SUSPECT_FORMAT "\n", info->name, info->name);
     return CLI_DONE;
 }

@@ -6,7 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "cli/data/transfer.h"
+#include "cli/output/progress.h"
 #include "mcomp_txn.h"
 
 enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live)
@@ -110,4 +112,52 @@ bool restore_is_atomic(const struct restore_part *part, uint64_t length)
 enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
 {
     return length == 0 ? CLI_DONE : (restore_is_atomic(part, length) ? write_atomically : write_pieces)(cli, part, from, to, length);
+}
+
+/** Writes to a region atomically, even across nodes. */
+static enum mcomp_status write_region_piece(const struct cli *cli, struct mcomp *grid, struct mcomp_region *region, uint64_t offset, const uint8_t *bytes,
+                                            size_t length, struct mcomp_error *error)
+{
+    uint64_t address = mcomp_region_info(region)->address + offset, segment = mcomp_segment_size(grid);
+    struct mcomp_txn *txn;
+    struct mcomp_txn_result result;
+    if (address / segment == (address + length - 1) / segment)
+        return mcomp_region_write(region, offset, bytes, length, cli_timeout_ms(cli), error);
+    enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
+    if (status != MCOMP_OK)
+        return status;
+    status = mcomp_txn_write(txn, offset, bytes, length, error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_commit(txn, cli_timeout_ms(cli), &result, error);
+    mcomp_txn_end(txn);
+    return status;
+}
+
+enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore_part *part, uint64_t from, const char *name, uint64_t offset, uint64_t length)
+{
+    struct mcomp_region *region;
+    struct mcomp_error error;
+    struct progress progress;
+    struct err err;
+    if (mcomp_region_open(part->grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    uint64_t piece = restore_is_atomic(part, length) ? length : transfer_piece_bulk(part->grid), done = 0;
+    uint8_t *bytes = malloc(piece + 1);
+    enum mcomp_status read_status = bytes ? MCOMP_OK : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory"), status = MCOMP_OK;
+    progress_begin(&progress, "restore", length, cli->err_terminal && piece < length, clock_mono_ns());
+    for (; done < length && read_status == MCOMP_OK && status == MCOMP_OK; done += piece) {
+        piece = length - done < piece ? length - done : piece;
+        read_status = snapshot_reader_read(part->reader, from + done, piece, bytes, &err);
+        if (read_status == MCOMP_OK)
+            status = write_region_piece(cli, part->grid, region, offset + done, bytes, piece, &error);
+        progress_update(&progress, done, clock_mono_ns());
+    }
+    progress_end(&progress);
+    free(bytes);
+    mcomp_region_close(region);
+    if (read_status == MCOMP_OK && status == MCOMP_OK)
+        return CLI_DONE;
+    if (done > piece)
+        cli_message(cli, "region %s is only partly restored: run the same command again", name);
+    return read_status != MCOMP_OK ? cli_fail_err(cli, &err) : cli_fail(cli, &error, false);
 }

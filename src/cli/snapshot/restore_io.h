@@ -20,13 +20,16 @@ MUST_CHECK enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *
 
 /** Copies bytes from the snapshot's address `from` to the grid's address `to`: atomically if restore_is_atomic(), otherwise in pieces. */
 MUST_CHECK enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length);
+/** Like restore_copy(), to an offset in a region. Stops if the region is dropped meanwhile, since another user may then get its memory. */
+MUST_CHECK enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore_part *part, uint64_t from, const char *name, uint64_t offset,
+                                                uint64_t length);
 bool restore_is_atomic(const struct restore_part *part, uint64_t length);
 
 /** Fails if the snapshot is damaged within the range. */
 MUST_CHECK enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address, uint64_t length);
 
 /** Builds a temporary region name such as "dict/restoring-00c0ffee00c0ffee". `id` identifies the structure being restored, so that a rerun
- *  finds what an interrupted run left behind. */
+ *  finds what an interrupted run left behind. No user's pattern matches the purposes "restoring" and "replaced" (config/patterns.h). */
 void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id);
 
 #endif

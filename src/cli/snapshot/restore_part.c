@@ -6,12 +6,13 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "cli/data/suspects.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/snapshot/restore_dict.h"
 #include "cli/snapshot/restore_jobs_log.h"
 #include "cli/snapshot/snapshot.h"
-#include "core/regions/directory.h"
+#include "client/regions/directory_access.h"
 
 static bool starts_with(const char *text, const char *prefix)
 {
@@ -100,7 +101,8 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
     }
     code = find_target(cli, part, info, true, &to, length); /* The region may have been created or dropped during the prompt. */
     if (code == CLI_DONE)
-        code = restore_copy(cli, part, from.address, to.address, length);
+        code = info ? restore_copy_to_region(cli, part, from.address, info->name, from.address - info->address, length)
+                    : restore_copy(cli, part, from.address, to.address, length);
     if (code != CLI_DONE)
         return code;
     if (cli->json)
@@ -128,6 +130,31 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     return restore_bytes(cli, part, info); /* The region holds application data despite its name. */
 }
 
+/** Refuses to restore into a suspect region, which its users could not reach, and from one that was never trusted, which may hold another user's data. */
+static enum cli_exit check_suspects(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
+{
+    struct region_directory old, live = {0};
+    struct mcomp_error error;
+    struct err err;
+    if (place_read_snapshot_directory(part->reader, &old, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    bool was_suspect = suspects_include(&old, info->name);
+    region_directory_free(&old);
+    enum mcomp_status status = region_load_directory(&(struct region_call){.grid = part->grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}, &live);
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        return cli_fail(cli, &error, false);
+    const struct region_entry *now = region_find(&live, info->name);
+    bool is_suspect = suspects_include(&live, info->name), is_same = now && now->info.id == info->id && now->info.created_ns == info->created_ns;
+    region_directory_free(&live);
+    if (is_suspect)
+        return cli_quit(cli, CLI_FAILED, "%s is suspect, so its users could not reach the restored data: run 'mcomp region drop %s' first", info->name,
+                        info->name);
+    if (was_suspect && !is_same)
+        return cli_quit(cli, CLI_FAILED, "%s was suspect in this snapshot, and may hold another user's data: choose a snapshot from before the recovery",
+                        info->name);
+    return CLI_DONE;
+}
+
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
@@ -140,6 +167,9 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
         return cli_fail_err(cli, &err);
     if (region_part_number(&info, base_name))
         return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which can only be restored as a whole: restore %s", name, base_name);
+    enum cli_exit code = check_suspects(cli, part, &info);
+    if (code != CLI_DONE)
+        return code;
     if (starts_with(info.name, REGION_DICT_PREFIX))
         return restore_dict(cli, part, &info);
     return is_queue_or_log(&info) ? restore_queue_or_log(cli, part, &info) : restore_bytes(cli, part, &info);

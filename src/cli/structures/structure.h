@@ -29,6 +29,7 @@ struct structure {
     bool is_damaged;       /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
     uint64_t damaged_at;   /* Grid address of the first corruption found. */
     bool holds_other_data; /* The region is named like a structure but holds other data. `kind` is NONE. */
+    bool is_suspect;       /* The region, or another part of its dictionary, is suspect. Set only by suspects_inspect_regions(). */
     enum mcomp_status read_status; /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
 };
 
