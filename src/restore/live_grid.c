@@ -10,6 +10,17 @@ struct live_grid {
     uint64_t node;            /* node on which that read failed */
 };
 
+static enum mcomp_status report_needed_node(uint64_t node, const struct mcomp_error *error, struct err *err)
+{
+    return err_set(err, error->status, "node %" PRIu64 " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are "
+                   "now: %s", node, error->text);
+}
+
+static bool is_unreachable(enum mcomp_status status)
+{
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+}
+
 static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count, struct err *err)
 {
     const struct restore_plan *plan = live->plan;
@@ -21,8 +32,7 @@ static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_
         return status;
     live->status = status;
     live->node = ranges->address / mcomp_segment_size(plan->grid);
-    return err_set(err, status, "node %" PRIu64 " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are now: %s",
-                   live->node, error.text);
+    return report_needed_node(live->node, &error, err);
 }
 
 static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -38,6 +48,40 @@ static enum mcomp_status read_words(void *self, uint64_t address, uint64_t strid
     return read_ranges(self, ranges, count, err);
 }
 
+/** Fetches a surviving node's name table, and records its state. */
+static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables, struct err *err)
+{
+    struct mcomp_node_status report;
+    struct mcomp_error error;
+    if (plan->stopped(plan->arg))
+        return err_set(err, MCOMP_CANCELLED, "interrupted");
+    enum mcomp_status status = mcomp_node_status(plan->grid, node, &report, plan->timeout_ms, &error);
+    if (plan->skips_silent_nodes && (status == MCOMP_OK ? report.restore_state != MCOMP_RESTORE_STATE_NONE : is_unreachable(status))) {
+        tables->state[node] = TABLE_UNREACHABLE;
+        return MCOMP_OK;
+    }
+    if (status == MCOMP_OK)
+        status = plan->load_table(plan, node, tables, &error);
+    tables->state[node] = status == MCOMP_OK ? TABLE_PRESENT : TABLE_ABSENT;
+    return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? MCOMP_OK : report_needed_node(node, &error, err);
+}
+
+/** Adjusts the image for a grid with rights by name. It is never restored as it is: that could put one user's bytes into another's region. */
+static enum mcomp_status adjust_with_tables(const struct restore_plan *plan, struct placement_input input, struct image *image, struct err *err)
+{
+    struct name_tables tables = {0};
+    bool has_lost_directory = plan->only[mcomp_nodes(plan->grid) - 1];
+    enum mcomp_status status = MCOMP_OK;
+    for (uint32_t node = 0; has_lost_directory && node < plan->nodes && status == MCOMP_OK; node++)
+        if (!plan->only[node])
+            status = load_table(plan, node, &tables, err);
+    input.tables = &tables;
+    if (status == MCOMP_OK)
+        status = placement_adjust(&input, &image->overlay, image->problem, err);
+    name_tables_free(&tables);
+    return status;
+}
+
 enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct image *image, struct err *err)
 {
     struct live_grid live = {.plan = plan};
@@ -50,8 +94,10 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
         .lost = plan->only,
         .rights = plan->rights,
     };
+    if (plan->load_table)
+        return adjust_with_tables(plan, input, image, err);
     enum mcomp_status status = placement_adjust(&input, &image->overlay, image->problem, err);
-    bool is_skipped = plan->skips_silent_nodes && (live.status == MCOMP_UNAVAILABLE || live.status == MCOMP_DEADLINE_EXCEEDED);
+    bool is_skipped = plan->skips_silent_nodes && is_unreachable(live.status);
     /* Only servers before 0.4 deny reads to other nodes, and nothing migrates in a grid that has one. */
     if (!is_skipped && live.status != MCOMP_PERMISSION_DENIED)
         return status;

@@ -37,11 +37,24 @@ static inline struct region_span entry_span(const struct region_entry *entry)
     return (struct region_span){entry->info.address, entry->info.address + entry->info.bytes};
 }
 
+/** Returns true if both entries describe one region, perhaps at different times. Either may be NULL. */
+static inline bool entry_is_same_region(const struct region_entry *a, const struct region_entry *b)
+{
+    return a && b && a->info.id == b->info.id && a->info.created_ns == b->info.created_ns;
+}
+
 /** Returns true if the address is on a node that is being restored. */
 static inline bool placement_is_lost(const struct placement *placement, uint64_t address)
 {
     uint64_t node = address / placement->input->snapshot.segment_bytes;
     return node < placement->input->nodes && placement->input->lost[node];
+}
+
+/** Returns the state of the name table of the node with this address. Without rights by name, no node has one. */
+static inline enum table_state placement_table_state(const struct placement *placement, uint64_t address)
+{
+    uint64_t node = address / placement->input->snapshot.segment_bytes;
+    return placement->input->tables && node < placement->input->nodes ? placement->input->tables->state[node] : TABLE_ABSENT;
 }
 
 /** Appends a sentence to the description of what could not be recovered. */

@@ -7,6 +7,7 @@
 #include "core/regions/entry_copy.h"
 #include "restore/parts.h"
 #include "restore/rebuild.h"
+#include "restore/scrub.h"
 
 /* ---- reading directories ---- */
 
@@ -38,6 +39,9 @@ static enum mcomp_status read_directory(const struct placement *placement, const
     *state = status == MCOMP_OK ? DIRECTORY_VALID : status == MCOMP_NOT_FOUND ? DIRECTORY_ABSENT : DIRECTORY_UNUSABLE;
     if (status == MCOMP_OK || checked.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_ABORTED)
         return status;
+    if (*state == DIRECTORY_UNUSABLE && placement->input->tables)
+        return err_wrap(err, MCOMP_FAILED_PRECONDITION, "users could get each other's data, so choose 'rewind' or 'empty'; in the %s",
+                        source == &placement->input->live ? "grid" : "snapshot");
     directory->header = (struct region_header){.slots = region_default_slots(source->segment_bytes), .next_id = 1};
     if (*state == DIRECTORY_UNUSABLE)
         placement_report(placement, "structures that have migrated since the snapshot may lack data: %s", err->text);
@@ -81,11 +85,6 @@ static const struct part *find_source(const struct placement *placement, const s
     return NULL;
 }
 
-static bool is_same_region(const struct region_entry *a, const struct region_entry *b)
-{
-    return a && b && a->info.id == b->info.id && a->info.created_ns == b->info.created_ns;
-}
-
 /** Determines whether the snapshot's part `old` fits the other parts that the structure has now. It does not if a dictionary of several parts was dropped and
  *  created again, since all parts must have the same seed. */
 static enum mcomp_status check_siblings(const struct placement *placement, const struct region_directory *current, const struct part *old, bool *fits,
@@ -111,7 +110,7 @@ static enum mcomp_status check_siblings(const struct placement *placement, const
             return status;
     }
     bool is_whole = parts == 1 && old->keys.first == 0 && old->keys.last == UINT32_MAX;
-    *fits = is_whole || is_same_region(region_find(current, old->base_name), region_find(&placement->old, old->base_name));
+    *fits = is_whole || entry_is_same_region(region_find(current, old->base_name), region_find(&placement->old, old->base_name));
     return MCOMP_OK;
 }
 
@@ -133,7 +132,7 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
         overlay_add_data(overlay, to->address, sizeof header, header);
     }
     /* The next recovery may use the same snapshot, and lose the directory. */
-    if ((has_moved || has_new_range || (old->has_copy && !is_same_region(&old->entry, entry))) && old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {
+    if ((has_moved || has_new_range || (old->has_copy && !entry_is_same_region(&old->entry, entry))) && old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {
         region_entry_encode(entry, copy);
         overlay_add_data(overlay, to->address + REGION_ENTRY_COPY_AT, sizeof copy, copy);
     }
@@ -144,7 +143,7 @@ static void report_unused_data(const struct placement *placement, const struct r
                                const char *base_name, bool is_too_short)
 {
     bool spans_old_parts = hash_range_is_set(entry->range) && part_list_find_structure(&placement->old_parts, base_name) &&
-                           is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
+                           entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
     if (is_too_short || spans_old_parts)
         placement_report(placement, "%s starts empty, because the snapshot has no part that fits it: restore %s by name", entry->info.name, base_name);
 }
@@ -158,6 +157,9 @@ static enum mcomp_status restore_region(const struct placement *placement, const
     if (!part_get_base_name(entry, current->segment_bytes, base_name))
         return MCOMP_OK;
     const struct part *old = find_source(placement, entry, base_name);
+    bool is_same_structure = entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
+    if (old && old->entry.is_suspect && !entry->is_suspect && !is_same_structure) /* It was dropped instead of trusted, so its data may be another user's. */
+        old = NULL;
     const struct region_entry *same_place = region_find_overlap(&placement->old, entry->info.address, entry->info.address + 1, NULL);
     bool fits = false;
     enum mcomp_status status = old ? check_siblings(placement, current, old, &fits, err) : MCOMP_OK;
@@ -171,7 +173,7 @@ static enum mcomp_status restore_region(const struct placement *placement, const
     if (!old || fits)
         report_unused_data(placement, current, entry, base_name, fits);
     /* Unless it holds an application's own data, the region was created or first opened after the snapshot. */
-    if (!entry->info.in_place && (!is_same_region(same_place, entry) || part_list_find_address(&placement->old_parts, entry->info.address)))
+    if (!entry->info.in_place && (!entry_is_same_region(same_place, entry) || part_list_find_address(&placement->old_parts, entry->info.address)))
         overlay_add_zeros(overlay, entry->info.address, entry->info.bytes);
     return MCOMP_OK;
 }
@@ -198,6 +200,8 @@ static enum mcomp_status follow_directory(const struct placement *placement, con
         if (has_left && !old->info.in_place && placement_is_lost(placement, old->info.address) && !has_defect(DEFECT_NO_ZEROS))
             overlay_add_zeros(overlay, old->info.address, old->info.bytes);
     }
+    if (placement->input->tables && !has_defect(DEFECT_NO_SCRUB))
+        scrub_reassigned_memory(placement, current, stays, overlay);
     free(stays);
     return status;
 }

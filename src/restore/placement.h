@@ -8,11 +8,12 @@
 #define RESTORE_PLACEMENT_H
 
 #include "core/regions/place.h"
+#include "restore/name_tables.h"
 #include "restore/overlay.h"
 
 #define PLACEMENT_WORDS_MAX 256u /* maximum `count` of placement_input.read_words */
 
-/** Callbacks that compare the users' rights on a secured grid. */
+/** Callbacks that compare the users' rights by range on a secured grid. Rights by name follow the entry, and are protected by placement_input.tables. */
 struct placement_rights {
     /** Returns true if each user who may write any byte of `span` may write all of `other`. */
     bool (*writers_may_write)(struct region_span span, struct region_span other);
@@ -28,10 +29,11 @@ struct placement_input {
     uint32_t nodes;                        /* node count, including added nodes */
     const bool *lost;                      /* borrowed; per node, true if it is being restored */
     const struct placement_rights *rights; /* borrowed; NULL on a grid without security */
+    const struct name_tables *tables;      /* borrowed; NULL unless users have rights by name. Empty if the directory's node survived */
 };
 
 /** Adds the patches for the lost nodes to `overlay`. If a structure cannot get its data back, appends a description to the string `problem`, and succeeds.
- *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
+ *  Errors: RESOURCE_EXHAUSTED; FAILED_PRECONDITION if users have rights by name, and a directory is damaged; those of the callbacks. */
 MUST_CHECK enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay, char problem[ERR_TEXT_BYTES], struct err *err);
 
 #endif

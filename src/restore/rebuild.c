@@ -4,6 +4,8 @@
  *   2. the snapshot's parts on lost nodes, at their old address, for keys that no survivor has;
  *   3. the snapshot's other regions;
  *   4. regions in gaps of lost nodes, for the keys that are still missing.
+ * With rights by name, the survivors' name tables replace the snapshot's entries for their memory. Their plain regions are added before all these, and their
+ * regions that should hold a part but do not, after them.
  * Clients refuse a dictionary whose ranges have a hole. So if a surviving part's dictionary is left with one, the steps are repeated, and structures without a
  * surviving part, which may have been dropped, get only the space that is left. */
 #include "restore/rebuild.h"
@@ -112,12 +114,56 @@ static bool is_superseded(const struct rebuild *rebuild, const struct region_ent
     return part_list_find_address(&placement->old_parts, entry->info.address) || hash_range_is_set(entry->range) || has_ranged_survivor(rebuild, base_name);
 }
 
+/** Checks a snapshot's entry against the name tables. Returns false if a table replaces it. If a node of its memory has no table, makes it suspect. */
+static bool verify_old_entry(const struct placement *placement, struct region_entry *entry)
+{
+    const uint64_t segment = placement->old.segment_bytes;
+    for (uint64_t address = entry->info.address / segment * segment; address < entry_span(entry).to; address += segment) {
+        if (placement_is_lost(placement, address))
+            continue;
+        /* The memory of a dropped region or of a migration would be zeroed unasked, although it may hold newer data. */
+        if (placement_table_state(placement, address) == TABLE_PRESENT || entry->state != REGION_IN_USE || part_is_migration_entry(entry))
+            return false;
+        entry->is_suspect = true;
+    }
+    return true;
+}
+
 static void add_other_regions(struct rebuild *rebuild)
 {
-    const struct region_directory *old = &rebuild->placement->old;
-    for (size_t i = 0; i < old->count; i++)
-        if (!is_superseded(rebuild, &old->entries[i]))
-            (void)add_entry(rebuild, &old->entries[i]);
+    const struct placement *placement = rebuild->placement;
+    for (size_t i = 0; i < placement->old.count; i++) {
+        struct region_entry entry = placement->old.entries[i];
+        if (!is_superseded(rebuild, &entry) && (!placement->input->tables || has_defect(DEFECT_NO_VERIFY) || verify_old_entry(placement, &entry)))
+            (void)add_entry(rebuild, &entry);
+    }
+}
+
+/** Adds the name tables' regions that cannot hold a part. */
+static void add_listed_plain_regions(struct rebuild *rebuild)
+{
+    const struct name_tables *tables = rebuild->placement->input->tables;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    for (size_t i = 0; tables && i < tables->count && !has_defect(DEFECT_NO_VERIFY); i++)
+        if (!part_get_base_name(&tables->entries[i], rebuild->directory->segment_bytes, base_name) && !part_is_migration_entry(&tables->entries[i]))
+            (void)add_entry(rebuild, &tables->entries[i]);
+}
+
+/** Adds the name tables' remaining regions: those of migrations, and those of structures without a usable header, unless they would damage a dictionary. */
+static void add_listed_remainder(struct rebuild *rebuild)
+{
+    const struct name_tables *tables = rebuild->placement->input->tables;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    for (size_t i = 0; tables && i < tables->count; i++) {
+        const struct region_entry *entry = &tables->entries[i];
+        bool fits = part_is_migration_entry(entry);
+        if (part_get_base_name(entry, rebuild->directory->segment_bytes, base_name)) {
+            const struct region_entry *first = region_find(rebuild->directory, base_name);
+            fits = !hash_range_is_set(entry->range) && (first ? !hash_range_is_set(first->range) : strcmp(base_name, entry->info.name) == 0);
+        }
+        if (fits)
+            (void)add_entry(rebuild, entry);
+    }
 }
 
 /** Gives the survivors that have grown in place their unused blocks, up to the next region. */
@@ -357,6 +403,7 @@ static enum mcomp_status fill_gaps(struct rebuild *rebuild, enum selection selec
 static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection preferred, struct err *err)
 {
     rebuild->directory->count = 0;
+    add_listed_plain_regions(rebuild);
     add_survivors(rebuild);
     add_parts_in_place(rebuild, preferred);
     add_other_regions(rebuild);
@@ -372,7 +419,8 @@ static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection
             status = fill_gaps(rebuild, WITHOUT_SURVIVOR, err);
     }
     remove_incomplete(rebuild);
-    return status;
+    add_listed_remainder(rebuild);
+    return status == MCOMP_OK ? add_placeholder(rebuild, err) : status;
 }
 
 /* ---- the result ---- */
@@ -394,14 +442,38 @@ static bool is_id_taken(const struct region_directory *directory, const struct r
     return false;
 }
 
-/** Gives each entry a unique id and slot, and the placeholder's address. Regions of the snapshot keep theirs, so that clients' handles stay valid. */
-static void number_entries(const struct region_directory *old, struct region_directory *directory)
+static bool is_slot_taken(const struct region_directory *directory, uint32_t slot)
 {
+    for (size_t i = 0; i < directory->count; i++)
+        if (directory->entries[i].slot == slot)
+            return true;
+    return false;
+}
+
+/** Gives the entry the slot of `earlier`, which may be NULL, unless it has one, or that slot or its id is taken. */
+static void keep_slot(const struct region_directory *directory, struct region_entry *entry, const struct region_entry *earlier)
+{
+    if (earlier && entry->slot == NO_SLOT && earlier->slot < directory->header.slots && !is_slot_taken(directory, earlier->slot) &&
+        !is_id_taken(directory, entry))
+        entry->slot = earlier->slot;
+}
+
+/** Gives each entry a unique id and slot, and the placeholder's address. Regions of the name tables and of the snapshot keep theirs, so that clients' handles
+ *  stay valid. */
+static void number_entries(const struct placement *placement, struct region_directory *directory)
+{
+    const struct name_tables *tables = placement->input->tables;
     struct region_header *header = &directory->header;
+    for (size_t i = 0; i < directory->count; i++)
+        directory->entries[i].slot = NO_SLOT;
+    for (size_t i = 0; tables && i < directory->count; i++) {
+        struct region_entry *entry = &directory->entries[i];
+        const struct region_entry *listed = name_tables_find_overlap(tables, entry->info.address, entry->info.address + 1);
+        keep_slot(directory, entry, entry_is_same_region(listed, entry) && entry->info.id < ID_MAX ? listed : NULL);
+    }
     for (size_t i = 0; i < directory->count; i++) {
         struct region_entry *entry = &directory->entries[i];
-        const struct region_entry *same = find_same_region(old, entry);
-        entry->slot = same ? same->slot : NO_SLOT;
+        keep_slot(directory, entry, find_same_region(&placement->old, entry));
         if (entry->info.id >= header->next_id && entry->info.id < ID_MAX)
             header->next_id = entry->info.id + 1;
     }
@@ -416,6 +488,16 @@ static void number_entries(const struct region_directory *old, struct region_dir
         bool has_placeholder = region_set_address(directory, entry, entry->info.address);
         MC_ASSERT(has_placeholder);
     }
+}
+
+static void report_suspects(const struct placement *placement, const struct region_directory *directory)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < directory->count; i++)
+        count += directory->entries[i].is_suspect && directory->entries[i].state == REGION_IN_USE;
+    if (count)
+        placement_report(placement, "%zu region%s suspect, and closed to users with names: see 'mcomp region list', then run 'mcomp region trust NAME' or "
+                         "'mcomp region drop NAME'", count, count == 1 ? " is" : "s are");
 }
 
 static enum mcomp_status add_to_overlay(const struct region_directory *old, struct region_directory *directory, struct overlay *overlay, struct err *err)
@@ -456,6 +538,7 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
     free(rebuild.survivors.items);
     if (status != MCOMP_OK)
         return status;
-    number_entries(&placement->old, directory);
+    number_entries(placement, directory);
+    report_suspects(placement, directory);
     return add_to_overlay(&placement->old, directory, overlay, err);
 }

@@ -26,6 +26,8 @@ struct restore_plan {
     bool follows_migrations;        /* needs `only`; put the structures' data where they are now (placement.h) */
     bool skips_silent_nodes;        /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */
+    /** Set only if users have rights by name. Adds a serving node's name table to `tables`. Errors: NOT_FOUND if it has none; those of the connection. */
+    enum mcomp_status (*load_table)(const struct restore_plan *plan, uint32_t node, struct name_tables *tables, struct mcomp_error *error);
     bool (*may_change)(void *arg, struct err *err); /* optional; called after all nodes join, before any change; false aborts with err */
     uint32_t timeout_ms;            /* per request */
     int stop_fd;                    /* becomes readable when stopped() should be checked */

@@ -48,7 +48,10 @@ static enum mcomp_status detect_orphan(const struct placement *placement, const 
 /** Returns true if the part's entry copy may be used. */
 static bool check_copy(const struct placement *placement, const struct part *part)
 {
-    if (may_claim_name(placement, part) && may_claim(placement, part, entry_span(&part->entry)))
+    const struct part *old = part_list_find_structure(&placement->old_parts, part->base_name);
+    /* A user with names may have written any copy. Although its entry becomes suspect, it must not displace the snapshot's data of that name. */
+    bool displaces = placement->input->tables && old && old->dict.seed != part->dict.seed;
+    if (!displaces && may_claim_name(placement, part) && may_claim(placement, part, entry_span(&part->entry)))
         return true;
     placement_report(placement, "the memory at 0x%" PRIx64 " claims to be %s, which is ignored, because a user without rights to that may have written it",
                      part->entry.info.address, part->entry.info.name);
@@ -68,6 +71,16 @@ static void cover_used_blocks(const struct placement *placement, const struct re
         info->bytes = end - info->address;
 }
 
+/** Appends the part with the hash range of its header, since a part gets a range without a new copy when a sibling is split. */
+static enum mcomp_status append_candidate(struct part *part, struct part_list *candidates, struct err *err)
+{
+    part->entry.range = part->dict.range;
+    /* Parts with a range are renamed, so a forged range in a queue or log would yield another structure's name. */
+    if (hash_range_is_set(part->entry.range) && strncmp(part->base_name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) != 0)
+        return MCOMP_OK;
+    return part_list_add(candidates, part, err);
+}
+
 /** Adds the part at this address, if there is one and its name is known. `old` is the snapshot's entry for the address, or NULL. */
 static enum mcomp_status add_candidate(const struct placement *placement, uint64_t address, const struct region_entry *old, struct part_list *candidates,
                                        struct err *err)
@@ -82,10 +95,51 @@ static enum mcomp_status add_candidate(const struct placement *placement, uint64
     part.has_copy = part.has_copy && check_copy(placement, &part) && !has_defect(DEFECT_NO_REPORT);
     if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)))
         return MCOMP_OK;
-    part.entry.range = part.dict.range; /* A part gets a range without a new copy when a sibling is split. */
+    part.entry.is_suspect |= placement->input->tables != NULL;
     if (!has_defect(DEFECT_NO_LENGTHEN))
         cover_used_blocks(placement, old, &part);
-    return part_list_add(candidates, &part, err);
+    return append_candidate(&part, candidates, err);
+}
+
+/** Adds the part in a region that a name table lists. What only the memory claims makes the entry suspect. That can be true, because a table is up to a second
+ *  behind the directory: the region may have grown, or a migration into it may have completed. */
+static enum mcomp_status add_listed_candidate(const struct placement *placement, const struct region_entry *listed, struct part_list *candidates,
+                                              struct err *err)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    struct part part;
+    bool found = false, is_target = part_is_migration_entry(listed) && listed->state == REGION_IN_USE && listed->info.bytes >= DICT_BLOCK_BYTES;
+    enum mcomp_status status = MCOMP_OK;
+    if (is_target || part_get_base_name(listed, placement->old.segment_bytes, base_name))
+        status = part_read(&placement->input->live, &placement->old, listed->info.address, &part, &found, err);
+    if (!found || (is_target && !(part.has_copy && part.entry.info.bytes <= listed->info.bytes && check_copy(placement, &part))))
+        return status;
+    if (!is_target) {
+        part.entry = *listed;
+        memcpy(part.base_name, base_name, sizeof base_name);
+    }
+    uint64_t used_end = listed->info.address + part_used_bytes(&part);
+    if (used_end > entry_span(listed).to && !name_tables_find_overlap(placement->input->tables, entry_span(listed).to, used_end))
+        cover_used_blocks(placement, NULL, &part);
+    part.entry.is_suspect |= is_target || part.has_outgrown;
+    return append_candidate(&part, candidates, err);
+}
+
+/** Adds what needs no search: the parts that a name table lists, and the snapshot's parts on nodes that cannot be read. */
+static enum mcomp_status add_known_candidates(const struct placement *placement, struct part_list *candidates, struct err *err)
+{
+    const struct name_tables *tables = placement->input->tables;
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < tables->count && status == MCOMP_OK; i++)
+        if (placement_table_state(placement, tables->entries[i].info.address) == TABLE_PRESENT)
+            status = add_listed_candidate(placement, &tables->entries[i], candidates, err);
+    for (size_t i = 0; i < placement->old_parts.count && status == MCOMP_OK; i++) {
+        struct part part = placement->old_parts.items[i];
+        part.entry.is_suspect = true;
+        if (placement_table_state(placement, part.entry.info.address) == TABLE_UNREACHABLE)
+            status = append_candidate(&part, candidates, err);
+    }
+    return status;
 }
 
 /** Returns the snapshot's entry for a structure at this address, or NULL. */
@@ -114,17 +168,23 @@ static enum mcomp_status scan_node(const struct placement *placement, uint32_t n
     return status;
 }
 
+/** Returns true if the address is on a surviving node whose parts only its memory can reveal. */
+static bool needs_search(const struct placement *placement, uint64_t address)
+{
+    return !placement_is_lost(placement, address) && placement_table_state(placement, address) == TABLE_ABSENT;
+}
+
 static enum mcomp_status find_candidates(const struct placement *placement, struct part_list *candidates, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    enum mcomp_status status = MCOMP_OK;
+    enum mcomp_status status = placement->input->tables ? add_known_candidates(placement, candidates, err) : MCOMP_OK;
     for (size_t i = 0; i < placement->old.count && status == MCOMP_OK; i++) {
         const struct region_entry *old = &placement->old.entries[i];
-        if (!placement_is_lost(placement, old->info.address) && part_get_base_name(old, placement->old.segment_bytes, base_name))
+        if (needs_search(placement, old->info.address) && part_get_base_name(old, placement->old.segment_bytes, base_name))
             status = add_candidate(placement, old->info.address, old, candidates, err);
     }
     for (uint32_t node = 0; node < placement->input->nodes && status == MCOMP_OK; node++)
-        if (!placement->input->lost[node])
+        if (needs_search(placement, node * placement->old.segment_bytes))
             status = scan_node(placement, node, candidates, err);
     return status;
 }
@@ -155,7 +215,8 @@ enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, c
     enum mcomp_status status = buffer ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery");
     for (bool is_available = true; status == MCOMP_OK && is_available && info->bytes < most_bytes;) {
         uint64_t end = info->address + info->bytes + DICT_BLOCK_BYTES;
-        is_available = end <= limit && may_claim(placement, part, (struct region_span){info->address, end});
+        is_available = end <= limit && may_claim(placement, part, (struct region_span){info->address, end}) &&
+                       !(placement->input->tables && name_tables_find_overlap(placement->input->tables, end - DICT_BLOCK_BYTES, end));
         if (is_available)
             status = check_spare_block(placement, part, info->bytes, buffer, &is_available, err);
         info->bytes += is_available ? DICT_BLOCK_BYTES : 0;
@@ -168,6 +229,7 @@ enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, c
 
 /** How well a candidate's name is established. If two conflict, the lower value wins. */
 enum evidence {
+    EVIDENCE_TABLE,   /* its node's name table lists it */
     EVIDENCE_SEED,    /* the snapshot has a structure with this name and seed */
     EVIDENCE_COPY,    /* its entry copy names a structure that was created after the snapshot */
     EVIDENCE_ADDRESS, /* the snapshot has an empty region with this name here */
@@ -177,6 +239,8 @@ enum evidence {
 static enum evidence get_evidence(const struct placement *placement, const struct part *part)
 {
     const struct part *old = part_list_find_structure(&placement->old_parts, part->base_name);
+    if (placement->input->tables && !part->entry.is_suspect)
+        return EVIDENCE_TABLE;
     return old && old->dict.seed == part->dict.seed ? EVIDENCE_SEED : part->has_copy ? EVIDENCE_COPY : EVIDENCE_ADDRESS;
 }
 
@@ -221,7 +285,7 @@ enum mcomp_status survivors_find(const struct placement *placement, struct part_
     part_list_set_keys(&candidates, &placement->old_parts);
     if (candidates.count > 1)
         qsort(candidates.items, candidates.count, sizeof *candidates.items, compare_widths);
-    for (enum evidence evidence = EVIDENCE_SEED; evidence < EVIDENCE_COUNT; evidence++)
+    for (enum evidence evidence = EVIDENCE_TABLE; evidence < EVIDENCE_COUNT; evidence++)
         for (size_t i = 0; i < candidates.count && status == MCOMP_OK; i++)
             if (get_evidence(placement, &candidates.items[i]) == evidence)
                 status = accept_candidate(placement, &candidates.items[i], survivors, err);

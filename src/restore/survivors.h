@@ -5,8 +5,9 @@
 
 #include "restore/parts.h"
 
-/** Lists the parts that the snapshot's directory or their own entry copy names, each with an entry that covers its blocks in use. No two overlap in addresses
- *  or keys, and the parts of a structure have the same seed. Owns: the caller frees survivors->items, even on failure.
+/** Lists the parts that a name table, the snapshot's directory or their own entry copy names, each with an entry that covers its blocks in use. With rights by
+ *  name, all but the first kind are suspect. No two overlap in addresses or keys, and the parts of a structure have the same seed.
+ *  Owns: the caller frees survivors->items, even on failure.
  *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
 MUST_CHECK enum mcomp_status survivors_find(const struct placement *placement, struct part_list *survivors, struct err *err);
 

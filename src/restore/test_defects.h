@@ -12,7 +12,9 @@ enum placement_defect {
     DEFECT_NO_OVERLAP,  /* an entry stays although a surviving part has its memory */
     DEFECT_NO_GAP,      /* keys that have migrated to a lost node get no region */
     DEFECT_NO_LENGTHEN, /* an entry keeps its length although the part has grown */
-    DEFECT_COUNT
+    DEFECT_COUNT,       /* the following ones matter only with rights by name */
+    DEFECT_NO_SCRUB,    /* memory that has changed its owner gets the snapshot's bytes */
+    DEFECT_NO_VERIFY    /* the snapshot's entries are not checked against the name tables */
 };
 
 #ifdef PLACEMENT_TEST_DEFECTS

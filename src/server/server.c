@@ -31,6 +31,7 @@
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
 #include "server/recovery/other_process.h"
+#include "server/recovery/partial_restore.h"
 #include "server/replication/primary.h"
 #include "server/request/lock_service.h"
 #include "server/snapshot_agent.h"
@@ -301,7 +302,7 @@ static void keep_note(struct server *server)
     const struct segment_info info = segment_info(server->node.segment);
     bool lost = segment_lost_s(server->node.segment) != 0, empty = lost && info.created && !info.restoring && server->config.on_loss == CONFIG_ON_LOSS_EMPTY &&
                  !server->node.lost->journal.is_waiting && !other_process_has_journal(&server->config); /* the other process may have a copy */
-    empty = empty && !recovery_rebuilds_directory(&server->config, server->node.number);
+    empty = empty && !partial_restore_rebuilds_directory(&server->config, server->node.number);
     if (empty)
         log_line(LOG_WARN, "segment", "create", "", "on_loss = \"empty\": the node begins with zeros");
     if (lost && !empty)

@@ -13,6 +13,7 @@
 #include "base/test_defects.h"
 #include "core/snapshot/freeze.h"
 #include "server/journal/writer.h"
+#include "server/names/name_fetcher.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
 #include "server/request/node.h"
@@ -66,6 +67,8 @@ static void apply_effects(struct snapshot_agent *agent, const struct segment_com
     if (effects->open_gate) {
         segment_thaw(agent->node->segment);
         waiting_notify_thaw(agent->node->waiting);
+        if (agent->node->names) /* a recovery takes a region that the snapshot has, and the name table lacks, for dropped */
+            (void)name_fetcher_request(agent->node->names, NAME_FETCH_FOR_ACCESS);
     }
     send_answer(agent, command, effects);
 }

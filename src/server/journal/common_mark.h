@@ -30,6 +30,7 @@ struct journal_recovery {
     void *arg;
     /* Set only while no server is running. */
     bool is_waiting; /* the server runs without its journal, pending a decision */
+    bool is_salvaged; /* that journal was salvaged, so it may lack far more than a second */
     struct journal_mark_entry marks[JOURNAL_LISTED_MARKS]; /* marks in the journal, newest first */
     uint32_t count;
     uint64_t age_ns; /* period that the changes in the journal cover */

@@ -312,6 +312,7 @@ static enum mcomp_status defer_replay(struct node_journal *self, const struct co
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
     node_state_set_journal(state, journal_get_info(self->file)->id);
+    recovery->is_salvaged = journal_get_info(self->file)->salvaged;
     journal_close(self->file);
     self->file = NULL;
     state->file_is_lost = true;
@@ -510,6 +511,7 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     info.replicated = config->copies > 1 && !self->is_only_copy;
     info.generation = self->follows ? 0 : segment_generation(segment);
     info.grown |= config_node_count(config) > config->nodes;
+    info.salvaged = false;
     info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
     bool knows_start = info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */

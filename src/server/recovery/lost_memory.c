@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/other_process.h"
+#include "server/recovery/partial_restore.h"
 
 static bool snapshot_cb(void *arg, bool now)
 {
@@ -34,6 +35,22 @@ static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
     return MCOMP_OK;
 }
 
+/** Checks whether the node may continue with all that a journal has. Lacking the last second is safe: memory changes its owner only after a sync. */
+static enum mcomp_status check_journal_choice(const struct lost_memory *lost, struct err *err)
+{
+    if (other_process_has_journal(lost->config))
+        return partial_restore_check_old_data(lost->config, "the other process's older copy", err);
+    if (!lost->journal.is_waiting)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
+    return lost->journal.is_salvaged ? partial_restore_check_old_data(lost->config, "the salvaged journal", err) : MCOMP_OK;
+}
+
+static bool may_replay_journal_cb(void *arg)
+{
+    struct err ignored;
+    return check_journal_choice(arg, &ignored) == MCOMP_OK;
+}
+
 static uint64_t recheck_cb(void *arg)
 {
     return first_start_recheck(arg);
@@ -50,6 +67,7 @@ enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config
                                              .get_rollback = get_rollback_cb,
                                              .merge_rollback = merge_rollback_cb,
                                              .replay_journal = replay_journal_cb,
+                                             .may_replay_journal = may_replay_journal_cb,
                                              .recheck_empty_start = recheck_cb,
                                              .arg = lost};
     *lost = (struct lost_memory){.config = config, .node = node};
@@ -91,8 +109,8 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
         node_state_merge_rollback(&lost->state, &(struct rollback){request->back_file, request->back_round});
     if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
         code = journal_recovery_decide(&lost->journal, request->saved_file, err);
-    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.is_waiting && !other_process_has_journal(lost->config))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
+    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && check_journal_choice(lost, err) != MCOMP_OK)
+        code = err->code;
     else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
         code = recovery_submit(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
     if (code != MCOMP_OK)

@@ -178,7 +178,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     struct err err;
     char keys[64];
     plan->nodes = survey_count_nodes(plan->grid);
-    plan->rights = partial_restore_rights(recovery->options.config);
+    partial_restore_protect_users(plan, recovery->options.config);
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;
     plan->stopped = is_stopped;
@@ -389,7 +389,7 @@ static bool try_journal_replay(struct recovery *recovery, struct mcomp *grid, st
     struct mcomp_error error;
     uint32_t self = recovery->options.node;
     survey_query_each(survey, &recovery->stopping);
-    if (!survey->nodes[self].has_journal || !is_any_served(survey, 0))
+    if (!survey->nodes[self].has_journal || !is_any_served(survey, 0) || !recovery->options.may_replay_journal(recovery->options.arg))
         return false;
     log_status(recovery, "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
     return mcomp_node_recover(grid, self, MCOMP_RECOVER_JOURNAL, 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK;
@@ -409,7 +409,7 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
     if (lost) {
         only[recovery->options.node] = true;
         plan.only = only;
-        plan.follows_migrations = plan.skips_silent_nodes = recovery_rebuilds_directory(recovery->options.config, recovery->options.node) &&
+        plan.follows_migrations = plan.skips_silent_nodes = partial_restore_rebuilds_directory(recovery->options.config, recovery->options.node) &&
                                                             survey_others_serve(survey, recovery->options.node, &recovery->stopping);
         recovery->total = mcomp_segment_size(grid);
         recovery->description = "on_loss = \"empty\": this node begins with zeros";

@@ -31,6 +31,8 @@ struct recovery_options {
      *  Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
      *  waits. */
     enum mcomp_status (*replay_journal)(void *arg, struct err *err);
+    /** Returns false if an order to replay the whole journal would be refused. May be NULL if the node never waits. */
+    bool (*may_replay_journal)(void *arg);
     /** Checks, while the node is serving, whether an empty start hid lost data. Returns the delay until the next check in ns, or 0 for none. */
     uint64_t (*recheck_empty_start)(void *arg);
     void *arg;
@@ -91,11 +93,5 @@ struct recovery_source {
 /** Finds the newest usable snapshot. The process that serves the node also queries the other process. Blocks on file I/O, and for several seconds if the
  *  other process is slow. */
 void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *source);
-
-/** Returns true if this node has the region directory, and other nodes may have migrated parts whose names a recovery can rebuild. */
-static inline bool recovery_rebuilds_directory(const struct config *config, uint32_t node)
-{
-    return node == config->nodes - 1 && config_node_count(config) > 1 && config->migration != CONFIG_MIGRATION_OFF;
-}
 
 #endif

@@ -60,7 +60,7 @@ struct journal_header {
     uint32_t base_previous_checksum;
     uint32_t outdated;
     uint32_t may_lag;
-    uint32_t padding;
+    uint32_t salvaged;          /* padding in earlier releases */
     uint64_t file_bytes;        /* size of the file; a shorter file was truncated */
     uint64_t synced_position;   /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
     uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */

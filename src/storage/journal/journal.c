@@ -125,6 +125,7 @@ static void encode_header(struct journal_header *header, const struct journal_in
     header->base_end = info->base_end;
     header->outdated = info->outdated;
     header->may_lag = info->may_lag;
+    header->salvaged = info->salvaged;
     header->required_features = (info->replicated ? JOURNAL_NEEDS_COUNCIL : 0) | (info->grown ? JOURNAL_NEEDS_GROWTH : 0);
     header->stale = info->stale;
     header->generation = info->generation;
@@ -155,6 +156,7 @@ static void decode_header(struct journal *journal)
                                     .base_end = header->base_end,
                                     .outdated = header->outdated != 0,
                                     .may_lag = header->may_lag != 0,
+                                    .salvaged = header->salvaged != 0,
                                     .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
                                     .grown = header->required_features & JOURNAL_NEEDS_GROWTH,
                                     .stale = header->stale != 0,

@@ -80,6 +80,7 @@ struct journal_info {
     uint64_t base_end;            /* position after the base's last record; a replay that stops earlier is incomplete */
     bool outdated;                /* the journal is outdated, because the node has run without it */
     bool may_lag;                 /* acknowledged changes may be missing at the end */
+    bool salvaged;                /* the file is the usable part of a damaged journal, and no server has continued it yet */
     bool grown;                   /* the grid has added nodes, which older releases would ignore */
     bool replicated;              /* the node's other process may have newer data, so only the council may let a replay be served */
     bool stale;                   /* an operator has accepted this data although it lacks acknowledged changes */

@@ -151,6 +151,32 @@ void model_copy(struct model_grid *to, const struct model_grid *from)
     MC_ASSERT(is_valid);
 }
 
+/* ---- plain regions ---- */
+
+bool model_create_region(struct model_grid *grid, const char *name, uint32_t node, uint64_t bytes, uint64_t created_ns)
+{
+    struct region_entry entry = part_entry(bytes, created_ns);
+    model_drop(grid, name);
+    snprintf(entry.info.name, sizeof entry.info.name, "%s", name);
+    return add_region(grid, &entry, node);
+}
+
+bool model_extend(struct model_grid *grid, const struct region_entry *region, uint64_t bytes)
+{
+    struct region_entry entry = *region;
+    uint64_t end = entry.info.address + entry.info.bytes;
+    if (end % MODEL_SEGMENT_BYTES == 0 || !is_free(grid, end, end + bytes))
+        return false;
+    entry.info.bytes += bytes;
+    store_entry(grid, entry, false);
+    return true;
+}
+
+void model_store_entry(struct model_grid *grid, struct region_entry entry)
+{
+    store_entry(grid, entry, false);
+}
+
 /* ---- dictionaries ---- */
 
 static void init_part(struct model_grid *grid, const struct region_entry *entry, uint64_t seed, uint32_t parts)
@@ -396,13 +422,13 @@ static void init_empty_parts(struct model_grid *grid)
     }
 }
 
-bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost_mask, const struct placement_rights *rights,
-                   char problem[ERR_TEXT_BYTES])
+static bool recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost_mask, const struct placement_rights *rights,
+                    const struct name_tables *tables, char problem[ERR_TEXT_BYTES])
 {
     bool lost[MODEL_NODES];
     struct live live = {grid, lost};
     struct placement_input input = {.snapshot = source_of(snapshot), .live = source_of(grid), .read_words = read_words, .nodes = MODEL_NODES, .lost = lost,
-                                    .rights = rights};
+                                    .rights = rights, .tables = tables};
     struct overlay overlay = {0};
     struct err err;
     input.live.read = read_live;
@@ -418,4 +444,32 @@ bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, u
     if (is_done)
         init_empty_parts(grid);
     return is_done;
+}
+
+bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct placement_rights *rights,
+                   char problem[ERR_TEXT_BYTES])
+{
+    return recover(grid, snapshot, lost, rights, NULL, problem);
+}
+
+bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct name_tables *tables,
+                               char problem[ERR_TEXT_BYTES])
+{
+    return recover(grid, snapshot, lost, NULL, tables, problem);
+}
+
+void model_get_tables(const struct model_grid *grid, unsigned nodes, struct name_tables *tables)
+{
+    struct err err;
+    for (uint32_t node = 0; node < MODEL_NODES; node++) {
+        if (!(nodes >> node & 1))
+            continue;
+        tables->state[node] = TABLE_PRESENT;
+        for (size_t i = 0; i < grid->directory.count; i++) {
+            const struct region_entry *entry = &grid->directory.entries[i];
+            bool is_on_node = entry->info.address < (node + 1) * MODEL_SEGMENT_BYTES && entry->info.address + entry->info.bytes > node * MODEL_SEGMENT_BYTES;
+            enum mcomp_status status = is_on_node ? name_tables_add(tables, entry, &err) : MCOMP_OK;
+            MC_ASSERT(status == MCOMP_OK);
+        }
+    }
 }

@@ -29,6 +29,12 @@ void model_store(struct model_grid *grid, uint64_t address, const void *data, ui
 
 /** Creates a dictionary whose parts are on consecutive initial nodes. */
 bool model_create(struct model_grid *grid, const char *name, uint32_t node, uint32_t parts, uint64_t seed);
+/** Creates a plain region on one node. */
+bool model_create_region(struct model_grid *grid, const char *name, uint32_t node, uint64_t bytes, uint64_t created_ns);
+/** Lengthens a plain region in place. */
+bool model_extend(struct model_grid *grid, const struct region_entry *region, uint64_t bytes);
+/** Stores an entry in its slot, without any check. */
+void model_store_entry(struct model_grid *grid, struct region_entry entry);
 /** Drops a dictionary with all its parts, or a plain region. */
 void model_drop(struct model_grid *grid, const char *name);
 /** Returns the region that has the key, or NULL. The entry is valid until the next change of the directory. */
@@ -48,5 +54,10 @@ bool model_cut_over(struct model_grid *grid, const char *name, uint32_t key, boo
 /** Recovers the nodes in the bit mask `lost` from the snapshot, and initializes empty parts as a client would. Returns false if that fails. */
 bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct placement_rights *rights,
                    char problem[ERR_TEXT_BYTES]);
+/** Like model_recover(), on a grid with rights by name. */
+bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct name_tables *tables,
+                               char problem[ERR_TEXT_BYTES]);
+/** Fills `tables`, which must be empty, with what the nodes in the bit mask know now. */
+void model_get_tables(const struct model_grid *grid, unsigned nodes, struct name_tables *tables);
 
 #endif
