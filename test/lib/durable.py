@@ -49,7 +49,7 @@ class DurableGrid(ReplicatedGrid):
             files[path] = f'{self.root}\njournal_directory = "{self.controls(machine)}/journal"\n{files[path]}'
         return files
 
-    def environment_of(self, node: int, side: int) -> dict[str, str]:
+    def daemon_environment(self, node: int, side: int) -> dict[str, str]:
         return {**(self.environment or {}), "LD_PRELOAD": program("weak_disk"), "MCOMP_TEST_DISK": self.controls(self.machine_of(node, side)),
                 "MCOMP_TEST_DISK_MS": str(self.longer_ms)}
 

@@ -95,7 +95,7 @@ class ReplicatedGrid(Grid):
         del node, side
         return self.launcher
 
-    def environment_of(self, node: int, side: int) -> dict[str, str] | None:
+    def daemon_environment(self, node: int, side: int) -> dict[str, str] | None:
         """Returns extra environment variables for this process."""
         del node, side
         return self.environment
@@ -105,7 +105,7 @@ class ReplicatedGrid(Grid):
         for node, side in which:
             arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
             self.processes[node, side] = Daemon("mcompd", arguments, self.path(f"{'second' if side else 'node'}-{node}.err"),
-                                                self.path(f"notify-{node}-{len(self.past)}"), self.environment_of(node, side), self.launcher_of(node, side))
+                                                self.path(f"notify-{node}-{len(self.past)}"), self.daemon_environment(node, side), self.launcher_of(node, side))
             self.past.append(self.processes[node, side])
 
     def start_snapshot_processes(self, *which: tuple[int, int]) -> None:
@@ -114,7 +114,7 @@ class ReplicatedGrid(Grid):
         for node, side in which:
             arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
             started.append(Daemon("mcomp-snapd", arguments, self.path(f"snapd-{'second' if side else 'home'}-{node}.err"),
-                                  self.path(f"notify-snapd-{node}-{len(self.past)}"), self.environment_of(node, side), self.launcher_of(node, side)))
+                                  self.path(f"notify-snapd-{node}-{len(self.past)}"), self.daemon_environment(node, side), self.launcher_of(node, side)))
             self.snapshot_processes[node, side] = started[-1]
             self.past.append(started[-1])
         for process in started:

@@ -52,8 +52,8 @@ class SkewedGrid(DurableGrid):
         super().__init__(snapd=True)
         self.clock = clock
 
-    def environment_of(self, node: int, side: int) -> dict[str, str]:
-        return {**super().environment_of(node, side), **(self.clock.environment if self.machine_of(node, side) == 1 else {})}
+    def daemon_environment(self, node: int, side: int) -> dict[str, str]:
+        return {**super().daemon_environment(node, side), **(self.clock.environment if self.machine_of(node, side) == 1 else {})}
 
 
 class Past(unittest.TestCase):

@@ -153,7 +153,7 @@ def resynced_stripes(grid):
 class LargeGrid(DurableGrid):
     """Nobody cuts the power here, and the undo log of the weak disk would double each write."""
 
-    def environment_of(self, node, side):
+    def daemon_environment(self, node, side):
         return {}
 
 

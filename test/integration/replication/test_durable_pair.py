@@ -42,8 +42,8 @@ class Pair(DurableGrid):
         wait_until(lambda: self.status(*COUNCIL), what="the council's process")
         self.primary(1)
 
-    def environment_of(self, node, side):
-        return {**super().environment_of(node, side), "MCOMP_TEST_DISK": self.controls(f"{node}.{side}")}
+    def daemon_environment(self, node, side):
+        return {**super().daemon_environment(node, side), "MCOMP_TEST_DISK": self.controls(f"{node}.{side}")}
 
     def fault(self, side, kind):
         return self.disk_fault(f"1.{side}", kind)

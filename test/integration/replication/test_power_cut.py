@@ -35,7 +35,7 @@ class Machines(ReplicatedGrid):
         super().__init__(snapd=True, own_disks=True, segment_size=K, **options)
         self.clocks = clocks.clocks
 
-    def environment_of(self, node: int, side: int) -> dict[str, str]:
+    def daemon_environment(self, node: int, side: int) -> dict[str, str]:
         return self.clocks[self.machine_of(node, side)].environment
 
 
