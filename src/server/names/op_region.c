@@ -62,11 +62,9 @@ static enum mcomp_status parse_request(struct region_request *request, const str
     return parse_key(&request->key, grows ? message->full->grow_region->region : message->full->drop_region->region, err);
 }
 
-enum mcomp_status check_change_region(const struct node *node, const struct wire_request *request, struct err *err)
+enum mcomp_status check_change_region(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
 {
     struct region_request parsed;
-    if (!node->config->security.on)
-        return err_set(err, MCOMP_UNIMPLEMENTED, "without TLS, clients change the region directory themselves");
     return parse_request(&parsed, request, err);
 }
 
@@ -98,6 +96,8 @@ enum execute_result run_change_region(const struct executor *executor, const str
     struct region_request parsed;
     struct region_grant grant;
     struct err err;
+    if (!caller->held_rights)
+        return reply_fail(node, request, reply, MCOMP_UNIMPLEMENTED, "without TLS, clients change the region directory themselves");
     enum mcomp_status status = parse_request(&parsed, request, &err);
     if (status == MCOMP_OK)
         status = region_change_authorize(&grant, node->config, caller->held_rights, &parsed, &err);
