@@ -175,12 +175,17 @@ static enum mcomp_status resume_drop(const struct region_call *call, const struc
 {
     const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
     char base_name[MCOMP_REGION_NAME_BYTES];
+    struct region_limits unused;
     size_t count = 0;
     for (size_t i = 0; i < directory->count && count < REGION_DICT_PARTS_MAX; i++) {
         const struct region_entry *entry = &directory->entries[i];
         if (entry->state == REGION_DROPPED &&
             (strcmp(entry->info.name, name) == 0 || (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
             dropped[count++] = entry;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (region_admit(call, directory, dropped[i], NULL, &unused) != MCOMP_OK)
+            return call->error->status;
     }
     return finish_drop(call, directory, dropped, count);
 }

@@ -249,7 +249,7 @@ static bool share_quota(const struct config *config, const char *name, const cha
 
 bool region_change_is_leftover(const struct config *config, const struct region_entry *entry)
 {
-    return entry->state == REGION_DROPPED && share_quota(config, entry->info.name, entry->info.name);
+    return entry->state == REGION_DROPPED && !entry->is_suspect && share_quota(config, entry->info.name, entry->info.name);
 }
 
 /** Returns true if freeing a dropped entry could help. The change should not wait for others, which may be large or on a node that is down. */
@@ -258,6 +258,8 @@ static bool is_obstacle(const struct change *change, const struct region_entry *
     const struct region_request *request = change->request;
     if (!request)
         return region_change_is_leftover(change->config, entry);
+    if (entry->is_suspect && !change->grant.rights->writes_all) /* its memory may hold another user's data */
+        return false;
     if (change->shortage == LACKS_QUOTA)
         return share_quota(change->config, request->key.name, entry->info.name);
     if (request->op == WIRE_OP_GROW_REGION)

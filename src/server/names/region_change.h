@@ -50,7 +50,7 @@ MUST_CHECK enum mcomp_status region_change_authorize(struct region_grant *grant,
 MUST_CHECK enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights, const struct region_request *request,
                                                struct region_result *result);
 
-/** Returns true if the region was dropped but not yet zeroed, and counts for a quota. */
+/** Returns true if the region was dropped but not yet zeroed, counts for a quota, and is not suspect. */
 bool region_change_is_leftover(const struct config *config, const struct region_entry *entry);
 
 /** Zeroes and frees the leftovers. Skips those whose nodes fail. */
