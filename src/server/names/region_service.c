@@ -24,7 +24,7 @@
 #define HEAD_START_NS (100 * MILLISECOND_NS) /* A change runs alone for this long. It doubles with each conflict, so that a slow change finishes, too. */
 #define HEAD_START_MAX_NS (16 * HEAD_START_NS)
 #define REQUEST_TIMEOUT_MS 5000u             /* for each request to a node */
-#define REQUEST_TIMEOUT_MIN_MS 200u
+#define REPLY_MARGIN_MS 400u                 /* A request to a node times out up to this long before the client does. */
 #define SILENT_NODE_NS SECOND_NS             /* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
 #define IDLE_NS SECOND_NS                    /* The client is closed after this long without a change. */
 #define SWEEP_NS (5 * SECOND_NS)             /* Time between two searches for leftovers of drops. */
@@ -151,8 +151,9 @@ static uint32_t choose_timeout_ms(const struct job *job)
     uint64_t now_ns = clock_mono_ns();
     if (!job->deadline_ns)
         return REQUEST_TIMEOUT_MS;
-    uint64_t ms = job->deadline_ns > now_ns ? (job->deadline_ns - now_ns) / MILLISECOND_NS * 3 / 4 : 0;
-    return ms < REQUEST_TIMEOUT_MIN_MS ? REQUEST_TIMEOUT_MIN_MS : ms < REQUEST_TIMEOUT_MS ? (uint32_t)ms : REQUEST_TIMEOUT_MS;
+    uint64_t ms = 1 + (job->deadline_ns > now_ns ? (job->deadline_ns - now_ns) / MILLISECOND_NS : 0);
+    ms -= ms / 4 < REPLY_MARGIN_MS ? ms / 4 : REPLY_MARGIN_MS;
+    return ms < REQUEST_TIMEOUT_MS ? (uint32_t)ms : REQUEST_TIMEOUT_MS;
 }
 
 /** Returns true if a request of the node's own client failed, so that the change may succeed when it is repeated. */
@@ -178,9 +179,10 @@ static void *job_main(void *arg)
     LOCK_GUARD(&service->lock);
     if (is_node_failure(status, &result.error)) {
         bool has_timed_out = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
-        if (has_timed_out && runner.timeout_ms == REQUEST_TIMEOUT_MS && result.error.node < GRID_NODES_MAX && result.error.node != service->node->number)
+        bool was_last_chance = runner.timeout_ms < REQUEST_TIMEOUT_MS; /* a repetition would time out in the client, which would blame this node */
+        if (has_timed_out && !was_last_chance && result.error.node < GRID_NODES_MAX && result.error.node != service->node->number)
             service->silent_until_ns[result.error.node] = clock_mono_ns() + SILENT_NODE_NS;
-        status = MCOMP_UNAVAILABLE;
+        status = has_timed_out && was_last_chance ? MCOMP_DEADLINE_EXCEEDED : MCOMP_UNAVAILABLE;
     }
     answer(job, status, &result);
     job->is_done = true;

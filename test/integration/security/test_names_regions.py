@@ -369,6 +369,11 @@ class Failures(RegionCase):
         for _ in range(200):
             self.expect(stuck.receive(), "UNAVAILABLE")
 
+    def test_a_timeout_names_the_node_that_hangs(self):
+        self.create("shop", "shop:first", node_plus_one=2)
+        self.grid.servers[0].kill(signal.SIGSTOP)
+        wait_until(lambda: "node 0" in self.user("shop").call("create_region", 500, **creation("shop:x", node_plus_one=1))["message"])
+
     def test_a_queue_is_bounded_and_survives_its_connection(self):
         self.grid.servers[0].kill(signal.SIGSTOP)
         with self.grid.connect_as("shop", 1) as flood:
