@@ -5,19 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/regions/directory.h"
 #include "core/regions/place.h"
+#include "server/names/local_directory.h"
 #include "server/names/quota_metrics.h"
 
 /* ---- names ---- */
-
-static enum mcomp_status read_local(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
-{
-    const struct node *node = self;
-    if (segment_read(node->segment, address - node->base, length, bytes, true) == SEGMENT_DONE)
-        return MCOMP_OK;
-    return err_set(err, MCOMP_UNAVAILABLE, "the region directory cannot be read now");
-}
 
 /** Writes the size and the free memory of the nodes that structures may migrate to. */
 static void write_capacity(FILE *out, const struct config *config, struct region_directory *directory)
@@ -37,14 +29,12 @@ static void write_capacity(FILE *out, const struct config *config, struct region
  *  yet. */
 static void write_names(FILE *out, const struct node *node)
 {
-    const struct region_source source = {.grid_bytes = config_grid_bytes(node->config), .segment_bytes = node->size, .atomic_bytes = node->max_message,
-                                         .read = read_local, .self = (void *)(uintptr_t)node};
     const struct executor executor = {.node = node, .may_sleep = true};
     struct region_directory directory;
     struct err err;
-    if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size)
+    if (!node_holds_directory(node))
         return;
-    enum mcomp_status status = region_directory_read(&directory, &source, &err);
+    enum mcomp_status status = local_directory_read(&directory, node, &err);
     if (status == MCOMP_NOT_FOUND) /* nothing has been created yet */
         quota_metrics_put(out, &(struct region_directory){.header.slots = region_default_slots(node->size)});
     if (status != MCOMP_OK)

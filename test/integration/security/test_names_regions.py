@@ -297,7 +297,7 @@ class Quotas(SharedGrid):
 
     def test_the_smallest_default_structures_work(self):
         for command in (("dict", "put", "both:a", "key"), ("jobs", "put", "both:a"), ("log", "append", "both:a")):
-            self.grid.mcomp_as("both", *command, "x" * 5000)
+            self.grid.mcomp(*command, "x" * 5000)
         self.assertEqual(self.usage("both"), (768 * KIB, 3))
 
     def test_an_interrupted_drop_is_completed(self):

@@ -43,6 +43,7 @@ static void patterns_match_names_without_their_prefix(void **state)
         {"shop:*", "dict/shop:cart", true}, {"shop:*", "dict/shop.-cart", true}, {"shop.-*", "shop:cart", true}, {"shop:*", "shop.cart", false},
         {"shop.*", "shop:cart", false}, {"shop.*", "shop.-cart", false}, {"shop:*", "shop", false},
         {"*", "dict/x", true}, {"*", "migration/0", false}, {"m*", "mcomp/placeholder", false},
+        {"*", "dict-1/restoring-00c0ffee00c0ffee", false}, {"r*", "replaced-00c0ffee00c0ffee", false}, {"r*", "dict/restoring-00c0ffee", true},
     };
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         char text[256];
