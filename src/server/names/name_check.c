@@ -121,7 +121,8 @@ static const Mcomp__V1__Part *find_denied_part(const struct check *check, const 
 /** Returns NOT_FOUND if the client must look the structure up again, or OK if the user may read it and it is still there. */
 static enum mcomp_status check_part_exists(const struct executor *executor, const struct check *check, const Mcomp__V1__Part *part, struct err *err)
 {
-    const struct structure_ref structure = structure_ref_from_part(executor->node, part);
+    struct structure_ref structure = structure_ref_from_part(executor->node, part);
+    structure.kind = DICTIONARY_ANY;
     struct check reading;
     struct dict dict;
     struct err ignored;
