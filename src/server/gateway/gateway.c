@@ -13,6 +13,7 @@
 #include "net/daemon/rights.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/dispatch.h"
+#include "server/gateway/methods/jobs/job_watch.h"
 
 #define BUFFERS_DIVISOR 4u
 #define BUFFERS_MIN (16u << 20)
@@ -139,8 +140,10 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events U
 {
     enum phase phase = adopt_arrivals();
     uint32_t version = atomic_load(&rights_version);
-    if (gateway.dispatcher && version != gateway.rights_version)
+    if (gateway.dispatcher && version != gateway.rights_version) {
         dispatcher_reload(gateway.dispatcher);
+        job_watch_wake_all();
+    }
     gateway.rights_version = version;
     if (gateway.http2)
         http2_server_check_access(gateway.http2);

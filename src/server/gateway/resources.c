@@ -101,25 +101,45 @@ static bool is_letter(uint8_t c)
 
 static bool is_name_character(uint8_t c)
 {
-    return is_letter(c) || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' || c == '/';
+    return is_letter(c) || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' || c == '/' || c == ':';
+}
+
+/** Returns the character at *at, which is a colon for ".-", and advances past it. */
+static uint8_t next_name_character(ProtobufCBinaryData name, size_t *at)
+{
+    bool is_colon = name.data[*at] == '.' && *at + 1 < name.len && name.data[*at + 1] == '-';
+    *at += is_colon ? 2 : 1;
+    return is_colon ? ':' : name.data[*at - 1];
+}
+
+bool resource_names_are_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+    size_t at_a = 0, at_b = 0;
+    while (at_a < a.len && at_b < b.len)
+        if (next_name_character(a, &at_a) != next_name_character(b, &at_b))
+            return false;
+    return at_a == a.len && at_b == b.len;
 }
 
 enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err)
 {
     size_t limit = kind == RESOURCE_REGION ? MCOMP_REGION_NAME_BYTES - 1 : MCOMP_DICT_NAME_MAX;
-    size_t valid = 0;
+    size_t valid = 0, stored = 0;
     char shown[TEXT_QUOTE_BYTES];
     if (name.len == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the %s is required", kind_names[kind]);
-    while (valid < name.len && valid < limit && is_name_character(name.data[valid]))
-        valid++;
-    if (valid == name.len && (kind != RESOURCE_REGION || is_letter(name.data[0]))) {
-        *(char *)mempcpy(text, name.data, name.len) = 0;
+    while (valid < name.len && stored <= limit && is_name_character(name.data[valid]))
+        stored += name.data[valid++] == ':' ? 2 : 1;
+    if (valid == name.len && stored <= limit && (kind != RESOURCE_REGION || is_letter(name.data[0]))) {
+        for (size_t at = 0; at < name.len;)
+            *text++ = (char)next_name_character(name, &at);
+        *text = 0;
         return MCOMP_OK;
     }
     text_escape(shown, sizeof shown, (const char *)name.data, name.len);
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/'%s", shown,
-                   kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "");
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/:'%s%s", shown,
+                   kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "",
+                   memchr(name.data, ':', name.len) ? "; a colon counts as two" : "");
 }
 
 enum mcomp_status resource_check_unreserved(const char *name, struct err *err)

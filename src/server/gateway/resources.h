@@ -43,7 +43,10 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
 /** Returns true if the resource was looked up after the call began. Otherwise it may have been dropped or resized before. */
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);
 
-/** Checks a name, and copies it as a C string. Errors: INVALID_ARGUMENT. */
+/** Returns true if the two are the same name. A colon may also be written ".-". */
+bool resource_names_are_equal(ProtobufCBinaryData a, ProtobufCBinaryData b);
+
+/** Checks a name, and copies it as a C string, with a colon for each ".-". Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err);
 
 /** Checks that a region or lock would not take the name of a structure's region, which would make that structure unusable. Errors: INVALID_ARGUMENT. */

@@ -95,10 +95,10 @@ static bool check_new_entry(struct change *change, const struct region_entry *be
     if (before->is_suspect && !after->is_suspect)
         return deny(change, "trust a suspect region", "ask an administrator to run 'mcomp region trust'");
     if (!patterns_strip_prefix(info->name) && !region_is_placeholder(after))
-        return deny(change, "use this name", "it is reserved for the servers");
+        return deny(change, "use this name", "it is reserved for the servers and for restores");
     if (matches_any_user(rights->config, info->name, false) && !rights_match_name(rights, true, info->name))
-        return rights_deny_name(rights, true, "create or change", info->name, change->err) == MCOMP_OK;
-    /* A name that matches a pattern lets someone read the memory. */
+        return deny(change, "use this name", "it matches the `names` of another user in mcomp.cfg: choose another name");
+    /* A name that matches a pattern lets someone read the memory, so the user must be allowed to. */
     return !matches_any_user(rights->config, info->name, true) ||
            rights_check_range(rights, false, info->address, info->address + info->bytes, change->err) == MCOMP_OK;
 }

@@ -12,6 +12,7 @@ import unittest
 
 from lib import case, growth, releases
 from lib.grid import Grid
+from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.snapshots import directory, take
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
@@ -154,6 +155,32 @@ class LegacyTests:
 
     def word(self, name):
         return int.from_bytes(self.client.region(name).read(0, 8), "little", signed=True)
+
+    def test_rights_by_range_work_next_to_rights_by_name(self):
+        for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
+            releases.sources(release)
+        ranges = f"0..{K // 2}, {2 * K - (256 << 10)}..{2 * K}"  # the second is the region directory
+        users = {"shop": 'names = "shop:*"  quota = "1MiB"', "app": f'read = "{ranges}"  write = "{ranges}"'}
+        self.grid = self.enterContext(NamesGrid(users, nodes=2, segment_size=K))
+        for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
+            with self.grid.acting_as("app"):
+                program = self.start(release)
+                program.create("mine")  # the first one also creates the directory
+                program.grow("mine", 8192)
+                program.write("mine")
+                self.assertRaisesRegex(Refused, "another user", program.create, "shop.-planted")
+                self.grid.mcomp_as("shop", "region", "create", f"shop:{release}", 4096)
+                self.assertRaises(Refused, program.drop, f"shop.-{release}")
+                program.drop("mine")
+                self.assertNotIn("mine", program.names())
+            with self.grid.acting_as("root"):
+                self.assertRaisesRegex(Refused, "newer mcomp", self.start(release).drop, f"shop.-{release}")
+                self.grid.mcomp("region", "create", f"payroll-{release}", 4096)
+            with self.grid.acting_as("shop"):
+                program = self.start(release)
+                program.write(f"shop.-{release}")
+                self.assertEqual(program.read(f"shop.-{release}"), b"x".hex())
+                self.assertEqual({name[:6] for name in program.names()}, {"shop.-"})
 
     def test_programs_keep_running_while_the_grid_grows(self):
         self.open_grid("compatible")

@@ -6,7 +6,7 @@
 
 #include "api.pb-c.h"
 #include "client/handle.h"
-#include "client/regions/directory_access.h"
+#include "client/regions/remote.h"
 #include "client/structures/open.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/resources.h"
@@ -59,7 +59,7 @@ static struct operation_state *begin_operation(struct rpc *rpc, int field, Proto
         rpc_fail(rpc, err.code, "%s", err.text);
         return NULL;
     }
-    *(char *)mempcpy(stpcpy(state->region_name, kinds[state->kind].prefix), name.data, name.len) = 0;
+    memcpy(stpcpy(state->region_name, kinds[state->kind].prefix), state->name, strlen(state->name) + 1);
     return state;
 }
 
@@ -315,7 +315,9 @@ static enum mcomp_status complete_earlier_drop(struct operation_state *state)
         const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
         if (directory.entries[i].state != REGION_DROPPED || strcmp(name, state->region_name) != 0)
             continue;
-        status = region_clear_dropped(&call, &directory, info->id);
+        status = region_remote_drop(&call, info, info->bytes);
+        if (status == MCOMP_UNIMPLEMENTED)
+            status = region_clear_dropped(&call, &directory, info->id);
         if (status != MCOMP_PERMISSION_DENIED)
             state->outcome = MCOMP_MAYBE;
     }

@@ -168,7 +168,7 @@ static void forget_regions(struct transaction *t)
     t->next_range = 0;
     for (struct operation *operation = t->operations + t->count; operation-- > t->operations;) {
         for (const struct operation *earlier = t->operations; earlier < operation && is_in_region(operation) && operation->range.region; earlier++)
-            if (is_in_region(earlier) && bytes_equal(earlier->range.name, operation->range.name))
+            if (is_in_region(earlier) && resource_names_are_equal(earlier->range.name, operation->range.name))
                 operation->range.region = NULL;
     }
 }
@@ -370,7 +370,7 @@ static enum mcomp_status set_target(struct transaction *t, struct operation *ope
 {
     char text[RESOURCE_NAME_BYTES];
     struct target *target = t->targets;
-    while (target < t->targets + t->target_count && !(target->kind == kind && bytes_equal(target->name, name)))
+    while (target < t->targets + t->target_count && !(target->kind == kind && resource_names_are_equal(target->name, name)))
         target++;
     if (target == t->targets + t->target_count) {
         if (resource_check_name(kind, name, text, err) != MCOMP_OK)
@@ -424,7 +424,7 @@ static enum mcomp_status parse_change(struct transaction *t, struct operation *o
     if (change->step.want_before)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "return_previous is not available in Transact: call Get first, and set if_version");
     const Mcomp__Api__V1__PutRequest *record = message == &t->record ? NULL : t->args.record;
-    if (record && change->kind == RESOURCE_DICTIONARY && bytes_equal(change->name, record->dictionary) &&
+    if (record && change->kind == RESOURCE_DICTIONARY && resource_names_are_equal(change->name, record->dictionary) &&
         bytes_equal((ProtobufCBinaryData){change->step.key_bytes, (uint8_t *)change->step.key}, record->key))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "its key is the idempotency_key: use a dictionary that holds only idempotency keys");
     return set_target(t, operation, change->kind, change->name, set_change_reason(operation), err);

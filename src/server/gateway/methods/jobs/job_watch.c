@@ -121,3 +121,15 @@ enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct mcomp_queue 
     TAILQ_INSERT_TAIL(&sleeper->watch->sleepers, sleeper, link);
     return MCOMP_OK;
 }
+
+static void wake_sleepers(const void *tree_node, VISIT visit, int depth UNUSED)
+{
+    struct job_watch *watch = *(struct job_watch *const *)tree_node;
+    while ((visit == postorder || visit == leaf) && !TAILQ_EMPTY(&watch->sleepers))
+        wake_first(watch, NULL);
+}
+
+void job_watch_wake_all(void)
+{
+    twalk(watches, wake_sleepers); /* The tree stays as it is: a woken call sleeps again only after a node has answered its take. */
+}

@@ -29,4 +29,7 @@ MUST_CHECK enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct m
 /** Removes a sleeper without waking it. Does nothing if it is not sleeping. */
 void job_watch_remove(struct job_sleeper *sleeper);
 
+/** Wakes all sleepers, so that their takes find out whether they still have the right to write. A JobWait needs only the right to read. */
+void job_watch_wake_all(void);
+
 #endif

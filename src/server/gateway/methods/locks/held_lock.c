@@ -15,6 +15,7 @@ struct held_lock {
     Mcomp__V1__Release release;
     bool held;        /* the result of the last query */
     bool was_claimed; /* a claim has succeeded, so the call has had an effect */
+    bool was_refused; /* the Release was denied, and had no effect */
 };
 
 /** Creates the state for a call, and passes it to `ready`, or fails the call. */
@@ -62,7 +63,7 @@ static void on_renewed(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
     Mcomp__Api__V1__RenewLockResponse response = MCOMP__API__V1__RENEW_LOCK_RESPONSE__INIT;
-    if (completion->status != MCOMP_OK) {
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND) { /* NOT_FOUND: the lock's region is no longer the user's */
         fail_call(lock, completion);
         return;
     }
@@ -98,8 +99,8 @@ static void respond_released(struct held_lock *lock)
 static void on_claimed_for_release(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
-    if (completion->status != MCOMP_OK)
-        rpc_fail_with(lock->rpc, completion->error, MCOMP_MAYBE); /* a Release that was resent may have worked the first time */
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND) /* a Release that was resent may have worked the first time */
+        rpc_fail_with(lock->rpc, completion->error, lock->was_refused ? lock_outcome(&lock->query, completion->status) : MCOMP_MAYBE);
     else if (lock->held)
         send_release(lock);
     else
@@ -116,7 +117,9 @@ static bool read_release_result(const struct query *query, const Mcomp__V1__Resp
 static void on_released(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
-    if (completion->status != MCOMP_OK)
+    /* With rights by name, a dropped lock is denied, too. The claim tells the two apart. */
+    lock->was_refused = completion->status == MCOMP_PERMISSION_DENIED && !lock->was_claimed && lock_outcome(&lock->query, completion->status) == MCOMP_NOT_DONE;
+    if (completion->status != MCOMP_OK && !lock->was_refused)
         fail_call(lock, completion);
     else if (lock->held)
         respond_released(lock);
