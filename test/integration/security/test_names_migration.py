@@ -18,6 +18,8 @@ VALUE = bytes(range(250)) * 12
 OTHER = 'names = "other:*"  quota = "8MiB"'
 NEEDS_AT, RANGE_AT, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT = 12, 24, 32, 36, 40, 44, 48  # fields of a structure's header
 NEEDS_RANGE, FOREIGN_KEYS = 4, 2
+STEPS = (("dict", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}), ("jobs", {"job_put": {"value": {"data": VALUE}}}),
+         ("log", {"log_append": {"value": {"data": VALUE}}}))
 
 
 def users(quota, more=""):
@@ -82,8 +84,9 @@ class Quotas(Case):
         self.assertEqual(cart.copy(), {str(number): VALUE for number in range(count)})
         with self.grid.connect_as("shop") as raw:
             now = shop.region("dict/shop:cart").info
-            for address in (one for one in fenced if one not in range(now.address, now.end)):
-                wait_until(lambda at=address: raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED", what="the old memory to become inaccessible")
+            vacated = [address for address in fenced if address not in range(now.address, now.end)]
+            self.assertTrue(vacated)
+            wait_until(lambda: all(raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED" for at in vacated), what="the old rights to end")
         refused = self.grid.mcomp_as("shop", "dict", "put", "shop:cart", str(count), VALUE.hex()[:3900], check=False)
         self.assertRegex(refused.stderr.decode(), "user shop uses .* of its quota of 7 ?MiB")
 
@@ -159,8 +162,9 @@ class ForgedHeaders(Case):
         def split_off(region, header, first, length):
             """Writes a header that says that nearly all keys belong to another part, and makes the node notice it."""
             header = bytearray(header)
-            for offset, layout, values in ((NEEDS_AT, "<I", [NEEDS_RANGE]), (RANGE_AT, "<II", [0, 1]), (OPTIONS_AT, "<I", [FOREIGN_KEYS]), (FIRST_AT, "<Q", [first])):
-                struct.pack_into(layout, header, offset, *values)
+            struct.pack_into("<I", header, NEEDS_AT, NEEDS_RANGE)
+            struct.pack_into("<III", header, RANGE_AT, 0, 1, FOREIGN_KEYS)
+            struct.pack_into("<Q", header, FIRST_AT, first)
             region.write(0, header)
             with self.grid.connect_as("shop") as raw:
                 self.assertIn("open_part", raw.call("open_part", part={"address": region.info.address, "length": length}))
@@ -180,11 +184,11 @@ class ForgedHeaders(Case):
         raw = self.enterContext(self.grid.connect_as("shop"))
         moves = 0
         for _ in range(case.scale(150, 30)):
-            name, step = rng.choice((("dict/shop:x", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}), ("jobs/shop:x", {"job_put": {"value": {"data": VALUE}}}),
-                                     ("log/shop:x", {"log_append": {"value": {"data": VALUE}}})))
+            kind, step = rng.choice(STEPS)
+            name = f"{kind}/shop:x"
             region = shop.create_region(name, MIB, alignment=BLOCK)
             part = {"address": region.info.address, "length": MIB}
-            part["id"] = raw.call("open_part", part=part, **{name.partition("/")[0]: {}})["open_part"]["id"]
+            part["id"] = raw.call("open_part", part=part, **{kind: {}})["open_part"]["id"]
             raw.call("execute_steps", items={"steps": [{"part": part, **step}]})
             for _ in range(rng.randint(1, 2)):
                 at = rng.choice((NEEDS_AT, RANGE_AT + 4, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT, FIRST_AT + 4, 4096, BLOCK + 4 * rng.randrange(8)))
