@@ -44,7 +44,7 @@ class Rights(Case):
         job = orders.take()
         shop.transaction().put(cart, "sold", 1).append(events, "sold").done(job).commit()
         self.assertEqual((len(viewer.dict("shop:cart")), viewer.dict("shop:cart")["sold"]), (101, 1))
-        self.assertEqual([entry.data for entry in viewer.log("shop:events").read()], ["sold"])
+        self.assertEqual([entry.data for entry in viewer.log("shop:events").read(wait=0)], ["sold"])
         self.assertRaises(mcomp.PermissionDenied, viewer.dict("shop:cart").put, "sold", 2)
         self.assertRaises(mcomp.PermissionDenied, viewer.jobs("shop:orders").take)
         self.assertRaises(mcomp.PermissionDenied, viewer.drop_region, "dict/shop:cart")

@@ -128,7 +128,7 @@ class Quotas(Case):
             root.create_region(f"fence{number}", 8, at=shop.region("log/shop:events").info.end)
             self.assertRaisesRegex(mcomp.ResourceExhausted, "user partner .*`quota`", shop.grow_region, "log/shop:events", 5 * MIB)
             self.assertEqual(len(client.grow_region("log/shop:events", length)), length)
-        self.assertEqual([entry.data for entry in shop.log("shop:events").read()], ["first"])
+        self.assertEqual([entry.data for entry in shop.log("shop:events").read(wait=0)], ["first"])
 
 
 class Ranges(Case):
