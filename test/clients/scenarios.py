@@ -3,6 +3,7 @@
 """Runs the scenarios in scenarios/ with each client, against a real grid. See README.md."""
 from __future__ import annotations
 
+import functools
 import itertools
 import json
 import pathlib
@@ -20,6 +21,7 @@ from scenario import Failure, Scenario, Step
 
 from lib import case
 from lib.grid import Grid, program
+from lib.names import NamesGrid
 from lib.waiting import PATIENCE_S, wait_until
 
 sys.path.insert(0, f"{TOP}/clients/python")
@@ -58,6 +60,33 @@ class Runner:
         return result
 
 
+@functools.cache
+def runner_commands() -> dict[str, list[str]]:
+    """Build the runners, and return the command of each."""
+    commands = programs("runner")
+    return {**commands, "python": [*commands["python"], "blocking"], "asyncio": [*commands["python"], "asyncio"], "c": [program("scenario_runner")]}
+
+
+class RightsByName(unittest.TestCase):
+    def test_names(self) -> None:
+        """All clients share one user's structures, under both spellings of a colon, and are refused another user's."""
+        commands = runner_commands()
+        grid = self.enterContext(NamesGrid({user: f'names = "{user}:*"  quota = "16MiB"' for user in ("shop", "bank")}, nodes=2))
+        grid.mcomp_as("bank", "dict", "put", "bank:accounts", "ana", "100")
+        for count, (name, command) in enumerate(commands.items(), 1):
+            with self.subTest(name), subprocess.Popen([*command, *[grid.config] * 3], env={**environment(grid.config), **grid.credentials("shop")},
+                                                      text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+                runner, call = Runner(name, process), scenario.operation
+                self.assertEqual(runner.run(call("put")(f"shop:{name}", "k", count)), True, runner.message)
+                self.assertEqual(runner.run(call("get")(f"shop.-{name}", "k")), count, runner.message)
+                self.assertEqual(runner.run(call("append")("shop:events", name)), count, runner.message)
+                runner.run(call("push")("shop:mails", name))
+                self.assertEqual(runner.run(call("counts")("shop:mails")), [count, 0, 0, 0], runner.message)
+                for other in ("bank:accounts", "bank:missing"):
+                    self.assertEqual(runner.run(call("get")(other, "ana")), Failure("PERMISSION_DENIED"), runner.message)
+                    self.assertIn("names", runner.message)
+
+
 class Scenarios(unittest.TestCase):
     """One test method is added for each scenario."""
 
@@ -67,8 +96,7 @@ class Scenarios(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        commands = programs("runner")
-        commands = {**commands, "python": [*commands["python"], "blocking"], "asyncio": [*commands["python"], "asyncio"], "c": [program("scenario_runner")]}
+        commands = runner_commands()
         cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False))
         foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", server='max_message = "256KiB"', tls=False))
         foreign.write_config(server="")

@@ -13,6 +13,7 @@ import {QueueStore} from "../src/structures/queue_store.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
+const USERS = {worker: `names = "blocked-*"  quota = "all"`};
 
 /** Takes the next job, and fails the test if none arrives. */
 async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
@@ -46,7 +47,7 @@ async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, is
     const worker = spawnClient(config, `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
         await queue.take();
         const taking = queue.take({waitMs: ${PATIENCE}});
-        await grid.read(0, 1);
+        await grid.nodeStatus(0);
         fs.writeSync(1, "waiting\\n");
         if (!${isInFlight}) await taking;
         fs.readSync(0, Buffer.alloc(1));
@@ -230,8 +231,10 @@ describe("job queues", () => {
     }));
 
     for (const tls of [false, true]) {
-        test(`leave a job with a worker whose event loop is blocked${tls ? ", with TLS" : ""}`,
-            () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB, tls}, async (grid, servers) => {
+        test(`leave a job with a worker whose event loop is blocked${tls ? ", with TLS and rights by name" : ""}`,
+            () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB, ...tls ? {users: USERS} : {tls}}, async (grid, servers) => {
+                if (tls)
+                    await servers.actAs("worker");
                 for (const isInFlight of [false, true]) {
                     let leaseMs = 1000;
                     while (!await keepsWhileBlocked(grid, servers.config, leaseMs, isInFlight))

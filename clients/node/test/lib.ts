@@ -137,6 +137,16 @@ export class TestGrid {
         return Grid.open({config: this.config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE, ...options});
     }
 
+    /** Gives later clients and child processes the certificate of one of the grid's `users`. */
+    async actAs(user: string): Promise<void> {
+        Object.assign(process.env, await this.do("credentials", user));
+    }
+
+    async openAs(user: string): Promise<Grid> {
+        await this.actAs(user);
+        return this.open();
+    }
+
     /** A command of grid_host.py. */
     async do(...command: [string, ...(string | number)[]]): Promise<string> {
         this.program.say(JSON.stringify(command));
