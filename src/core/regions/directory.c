@@ -135,7 +135,7 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
     if (best.word)
         return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: did you mean %s?", text_quote(name, quoted), best.word);
     return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: %s", text_quote(name, quoted),
-                   named ? "'mcomp region list' shows those there are" : "the grid has none");
+                   named || directory->header.used ? "'mcomp region list' shows those there are" : "the grid has none"); /* others may be hidden */
 }
 
 uint32_t region_find_migration_slot(const struct region_directory *directory)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The page's entry point: connects the map, the panel and the timeline, and handles keyboard and pointer input. */
-import { pollGrid, initToken, grid, isLive, listen, loadGridInfo, regionAt, sleep, setProblem } from "./grid.js";
+import { pollGrid, initToken, grid, isLive, listen, loadGridInfo, nodesDown, regionAt, sleep, setProblem } from "./grid.js";
 import { pollHealth } from "./health.js";
 import { addressAtScreen, centreAddress, describeAddress, focusedRange, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, resize,
   showAll, showRange, showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
@@ -40,8 +40,9 @@ function swatch(colour, text, name = "") {
 
 function drawLegend() {
   const legend = $("legend"), by = colouredBy(), is_dark = document.documentElement.hasAttribute("data-dark");
-  const text = [grid.moment !== null, grid.base !== null, showsBytes() || `${by}${squareBytes()}`, is_dark, grid.newest_round > 0, showsUnknown()];
-  const unknown = showsUnknown() ? el("span", {}, el("i", { className: "swatch hatched" }), grid.is_moment_missing ? "no data" : "no answer or no right") : "";
+  const reason = grid.is_moment_missing ? "no data" : grid.quota && isLive() && !nodesDown().length ? "not in your regions" : "no answer or no right";
+  const text = [grid.moment !== null, grid.base !== null, showsBytes() || `${by}${squareBytes()}`, is_dark, grid.newest_round > 0, showsUnknown(), reason];
+  const unknown = showsUnknown() ? el("span", {}, el("i", { className: "swatch hatched" }), reason) : "";
   if (legend.drawn === text.join())
     return;
   legend.drawn = text.join();
