@@ -268,7 +268,8 @@ static void explain_names(const struct grid_state *state)
     if (state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
                "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n"
-               "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n",
+               "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n"
+               "If users have rights by name, the other nodes keep all their regions: do not restart them first.\n",
                mcomp_nodes(state->grid) - 1,
                state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
