@@ -161,7 +161,15 @@ class Reading(DirectoryCase):
         session.decide(2, True)
 
 
-class Steps(unittest.TestCase):
+class OwnGrid(unittest.TestCase):
+    def test_a_region_on_an_added_node_needs_no_visible_placeholder(self):
+        with NamesGrid({"shop": USERS["shop"]}, segment_size="1MiB") as grid:
+            grid.add_node()
+            grid.mcomp_as("shop", "region", "create", "shop-far", 4096, "--node", 1)
+            grid.mcomp_as("shop", "write", "shop-far", "--text", "far")
+            self.assertEqual(grid.mcomp_as("shop", "read", "shop-far", 3, "--raw").stdout, b"far")
+            self.assertEqual([b"placeholder" in grid.mcomp_as(user, "region", "list", "--json").stdout for user in ("root", "shop")], [True, False])
+
     def test_items_next_to_steps_are_filtered(self):
         ranges = f"{MIB}..{MIB + 512 * KIB}"
         with NamesGrid({"shop": f'{USERS["shop"]}  read = "{ranges}"  write = "{ranges}"'}, nodes=2, segment_size="1MiB") as grid, \
