@@ -5,7 +5,7 @@ target_link_libraries(segment_fixture PUBLIC mcomp_segment PRIVATE mcomp_flags P
 if(NOT MCOMP_SANITIZE)
   target_sources(segment_fixture PRIVATE stepper.c)
 endif()
-target_include_directories(segment_fixture INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})
+target_include_directories(segment_fixture INTERFACE ${CMAKE_CURRENT_SOURCE_DIR} PRIVATE ${PROJECT_SOURCE_DIR}/test)
 
 function(long_tests)
   set_property(TEST ${ARGN} APPEND PROPERTY LABELS long)
