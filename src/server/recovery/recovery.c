@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "net/daemon/rights.h"
 #include "restore/restore.h"
 #include "server/recovery/describe.h"
 #include "server/recovery/other_process.h"
@@ -410,7 +411,7 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
         only[recovery->options.node] = true;
         plan.only = only;
         plan.follows_migrations = plan.skips_silent_nodes = partial_restore_rebuilds_directory(recovery->options.config, recovery->options.node) &&
-                                                            survey_others_serve(survey, recovery->options.node, &recovery->stopping);
+                                                            (rights_use_patterns() || survey_others_serve(survey, recovery->options.node, &recovery->stopping));
         recovery->total = mcomp_segment_size(grid);
         recovery->description = "on_loss = \"empty\": this node begins with zeros";
         (void)run_plan(recovery, &plan, NULL, RESTORE_FULL, 0);
