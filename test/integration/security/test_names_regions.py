@@ -337,7 +337,7 @@ class SmallGrids(unittest.TestCase):
     def test_users_leave_the_last_entries_to_administrators(self):
         with NamesGrid({"app": 'read = "all"  write = "all"'}, segment_size="256KiB") as grid, grid.connect_as("app") as app, grid.connect_as("root") as root:
             answers = call_at_once([(app, creation(f"lock{i}", 64)) for i in range(48)])
-            self.assertEqual(answers[0]["create_region"]["directory_slots"], 48)
+            self.assertEqual([response["create_region"]["directory_slots"] for response in answers if response["status"] == "OK"], [48] * 45)
             self.assertEqual([response["message"].count("administrators") for response in answers if response["status"] != "OK"], [1] * 3)
             self.assertEqual(call(root, "create_region", **creation("nightly", 64))["status"], "OK")
 
@@ -354,20 +354,20 @@ class Failures(RegionCase):
         self.addCleanup(self.grid.servers[0].kill, signal.SIGCONT)
 
     def hang_node_0(self, user, requests):
-        """Suspends node 0, and returns a connection that waits for that many regions there."""
+        """Suspends node 0, and asks for that many regions there. Returns the connection, once the server has them all, and the responses so far."""
         self.grid.servers[0].kill(signal.SIGSTOP)
         connection = self.enterContext(self.grid.connect_as(user, 1))
         for i in range(requests):
             connection.send("create_region", **creation(f"{user}:stuck{i}", node_plus_one=1))
-        self.expect(connection.call("status"))
-        return connection
+        last = connection.send("status")
+        return connection, list(itertools.takewhile(lambda response: response["id"] != last, iter(connection.receive, None)))
 
     def test_a_hanging_node_does_not_stop_creations_elsewhere(self):
-        stuck = self.hang_node_0("bank", 200)
+        stuck, responses = self.hang_node_0("bank", 200)
         self.create("shop", "shop:x", node_plus_one=2)
         self.create("bank", "bank:x", node_plus_one=2)
-        for _ in range(200):
-            self.expect(stuck.receive(), "UNAVAILABLE")
+        responses += [stuck.receive() for _ in range(200 - len(responses))]
+        self.assertEqual({response["status"] for response in responses}, {"UNAVAILABLE"})
 
     def test_a_timeout_names_the_node_that_hangs(self):
         self.create("shop", "shop:first", node_plus_one=2)
@@ -383,9 +383,9 @@ class Failures(RegionCase):
         self.create("bank", "bank:x", node_plus_one=2)
 
     def test_the_node_stops_while_requests_wait(self):
-        stuck = self.hang_node_0("shop", 20)
+        stuck, responses = self.hang_node_0("shop", 20)
         self.assertEqual(self.grid.kill(1, signal.SIGTERM), 0)
-        self.assertEqual({response["status"] for response in stuck.until_closed()}, {"UNAVAILABLE"})
+        self.assertEqual([response["status"] for response in responses + stuck.until_closed()], ["UNAVAILABLE"] * 20)
         self.grid.servers[0].kill(signal.SIGCONT)
         self.grid.start(1)
         self.create("shop", "shop:x", node_plus_one=1)
