@@ -195,6 +195,15 @@ function(mcomp_some_integration_tests name file tls)
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};${python_environment}")
 endfunction()
 
+if(NOT MCOMP_SANITIZE STREQUAL thread) # the clients have one thread
+  mcomp_some_integration_tests(names_client names_client 0 Names)
+endif()
+if(NOT MCOMP_SANITIZE)
+  mcomp_some_integration_tests(names_client_previous names_client 0 PreviousRelease)
+  set_tests_properties(integration-names_client_previous PROPERTIES SKIP_RETURN_CODE 77)
+  set_property(TEST integration-names_client_previous APPEND PROPERTY LABELS long)
+endif()
+
 mcomp_some_integration_tests(grpc_rights grpc_rights 0 Users)
 set_tests_properties(integration-grpc_rights PROPERTIES SKIP_RETURN_CODE 77)
 if(NOT MCOMP_SANITIZE) # it builds the previous release

@@ -182,6 +182,21 @@ class LegacyTests:
                 self.assertEqual(program.read(f"shop.-{release}"), b"x".hex())
                 self.assertEqual({name[:6] for name in program.names()}, {"shop.-"})
 
+    def test_names_with_colons(self):
+        self.open_grid("compatible")
+        self.grid.mcomp("region", "create", "tenant:42", 4096)
+        self.grid.mcomp("dict", "create", "tenant:42:carts", "--nodes", "all")
+        for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
+            program = self.start(release)
+            self.assertLessEqual({"tenant.-42", "dict/tenant.-42.-carts"}, set(program.names()))
+            program.write("tenant.-42")
+            program.create(f"old.-{release}")
+            self.assertEqual(self.grid.mcomp("read", f"old:{release}", 1, "--raw").stdout, b"\0")
+        self.assertEqual(self.grid.mcomp("read", "tenant:42", 1, "--raw").stdout, b"x")
+        for key in "abcdef":
+            self.grid.mcomp("dict", "add", "tenant:42:carts", key, 1)
+            self.assertEqual(program.count("tenant.-42.-carts", key), 2)
+
     def test_programs_keep_running_while_the_grid_grows(self):
         self.open_grid("compatible")
         old_file = shutil.copy(self.grid.config, self.grid.path("old.cfg"))

@@ -1,0 +1,204 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""libmcomp as a user with names, through the command line: the requests that it sends to the directory's node, and names with colons."""
+from __future__ import annotations
+
+import contextlib
+import json
+import select
+import socket
+import subprocess
+import threading
+import unittest
+
+from lib import case, releases
+from lib.grid import program
+from lib.names import NamesGrid
+from lib.waiting import PATIENCE_S
+
+USERS = {
+    "shop": 'names = "shop:*"  quota = "24MiB"',
+    "small": 'names = "small:*"  quota = "64KiB"',
+    "reader": 'read_names = "shop:*"',
+}
+
+
+class LossyProxy(threading.Thread):
+    """Forwards TCP connections to a port. It closes one of them instead of forwarding a response, after `responses_left` others."""
+
+    def __init__(self, port: int) -> None:
+        super().__init__()
+        self.target = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.stop_reader, self.stop_writer = socket.socketpair()
+        self.responses_left = -1
+        self.peers: dict[socket.socket, socket.socket] = {}
+        self.servers: set[socket.socket] = set()
+
+    def __enter__(self) -> LossyProxy:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop_writer.close()
+        self.join()
+        for one in (self.listener, self.stop_reader, *self.peers):
+            one.close()
+
+    def run(self) -> None:
+        while (ready := select.select([self.stop_reader, self.listener, *self.peers], [], [])[0][0]) is not self.stop_reader:
+            if ready is self.listener:
+                client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.target))
+                self.peers |= {client: server, server: client}
+                self.servers.add(server)
+            elif not self.forward(ready):
+                other = self.peers.pop(ready)
+                self.peers.pop(other).close()
+                other.close()
+
+    def forward(self, source: socket.socket) -> bool:
+        with contextlib.suppress(OSError):
+            data = source.recv(1 << 16)
+            if data and source in self.servers and self.responses_left >= 0:
+                self.responses_left -= 1
+                if self.responses_left < 0:
+                    return False
+            self.peers[source].sendall(data)
+            return bool(data)
+        return False
+
+
+class ClientCase(unittest.TestCase):
+    grid: NamesGrid
+
+    def run_as(self, user: str, *arguments: object) -> str:
+        return self.grid.mcomp_as(user, *arguments).stdout.decode().strip()
+
+    def error_of(self, user: str, *arguments: object) -> str:
+        done = self.grid.mcomp_as(user, *arguments, check=False)
+        self.assertEqual(done.returncode, 1, done)
+        return done.stderr.decode()
+
+    def regions(self, user: str = "root") -> dict[str, dict]:
+        return {region["name"]: region for region in json.loads(self.run_as(user, "region", "list", "--json"))["regions"]}
+
+    def use_each_kind_of_data(self, user: str) -> None:
+        self.run_as(user, "dict", "create", "shop:wide", "--nodes", "all")
+        for name in ("shop:cart", "shop:wide"):
+            self.run_as(user, "dict", "put", name, "apples", "3")
+            self.assertEqual(self.run_as(user, "dict", "get", name, "apples"), "3")
+        self.run_as(user, "jobs", "put", "shop:mail", "hello")
+        self.run_as(user, "log", "append", "shop:events", "hello")
+        self.run_as(user, "lock", "shop:lock", "--", "true")
+        self.run_as(user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "4MiB")
+        self.run_as(user, "region", "grow", "shop:grid", 128)
+        self.run_as(user, "write", "shop:grid+120", "--text", "end")
+        regions = self.regions(user)
+        self.assertLessEqual({"dict/shop:cart", "dict/shop:wide", "jobs/shop:mail", "log/shop:events", "shop:lock", "shop:grid"}, set(regions))
+        self.assertEqual((regions["shop:grid"]["shape"], regions["shop:grid"]["address"] % (4 << 20)), ([8, 2], 0))
+        for name in regions:
+            if not name.startswith("dict-"):
+                self.run_as(user, "region", "drop", name)
+        self.assertEqual(self.regions(), {})
+
+
+class Names(ClientCase):
+    def setUp(self) -> None:
+        self.grid = self.enterContext(NamesGrid(USERS, nodes=2))
+
+    def test_a_user_manages_its_own_data(self) -> None:
+        self.assertEqual(self.regions("shop"), {})  # the grid has no directory yet
+        self.use_each_kind_of_data("shop")
+
+    def test_a_hidden_name_is_not_reported_as_missing(self) -> None:
+        commands = (("read", "{}", 1), ("region", "grow", "{}", "1MiB"), ("region", "drop", "{}"), ("region", "create", "{}", 64), ("dict", "get", "{}", "k"),
+                    ("dict", "put", "{}", "k", "v"), ("lock", "{}", "--", "true"), ("lock", "{}+64", "--", "true"))
+
+        def errors() -> list[str]:
+            return [self.error_of("shop", *(str(word).format("payroll") for word in command)) for command in commands]
+
+        without_directory = errors()
+        for error in without_directory:
+            self.assertRegex(error, r"user shop may not .*payroll.*names")
+        self.grid.mcomp("region", "create", "payroll", 4096)
+        self.grid.mcomp("dict", "put", "payroll", "k", "v")
+        self.grid.mcomp("region", "create", "shop.payroll", 4096)
+        self.assertEqual(errors(), without_directory)
+        missing = self.error_of("shop", "read", "shop:payroll", 1)
+        self.assertIn("there is no region", missing)
+        self.assertNotIn("shop.payroll", missing)
+
+    def test_read_names_allow_opening_but_no_change(self) -> None:
+        self.run_as("shop", "dict", "put", "shop:cart", "apples", "3")
+        self.run_as("shop", "log", "append", "shop:events", "hello")
+        self.run_as("shop", "region", "create", "shop:notes", 4096)
+        self.run_as("shop", "write", "shop:notes", "--text", "x")
+        self.assertEqual(self.run_as("reader", "dict", "get", "shop:cart", "apples"), "3")
+        self.assertIn("apples", self.run_as("reader", "dict", "list", "shop:cart"))
+        self.assertIn("hello", self.run_as("reader", "log", "read", "shop:events"))
+        self.assertEqual(self.run_as("reader", "read", "shop:notes", 1, "--raw"), "x")
+        self.assertIn("there is no dictionary shop:none", self.error_of("reader", "dict", "get", "shop:none", "k"))
+        before = self.regions()
+        for command in (("dict", "put", "shop:cart", "k", "v"), ("dict", "put", "shop:new", "k", "v"), ("region", "grow", "shop:notes", 8192),
+                        ("region", "drop", "shop:notes"), ("lock", "shop:lock", "--", "true")):
+            self.assertIn("user reader may not", self.error_of("reader", *command))
+        self.assertEqual(self.regions(), before)
+
+    def test_a_quota_error_is_final(self) -> None:
+        """If the client repeated the request, as it does for a busy node, these commands would never end."""
+        self.run_as("small", "region", "create", "small:a", "32KiB")
+        for command in (("region", "create", "small:b", "48KiB"), ("region", "grow", "small:a", "128KiB"), ("dict", "put", "small:d", "k", "v")):
+            self.assertRegex(self.error_of("small", "--timeout", 0, *command), "quota")
+
+    def test_both_spellings_of_a_colon_name_the_same_data(self) -> None:
+        self.run_as("shop", "dict", "put", "shop.-a:b", "k", "v")
+        self.assertEqual(self.run_as("shop", "dict", "get", "shop:a.-b", "k"), "v")
+        longest = "shop:" + "x" * 58
+        self.run_as("shop", "region", "create", longest, 64)
+        self.assertIn("a colon counts as two", self.error_of("shop", "region", "create", longest + "x", 64))
+        self.assertIn("a colon counts as two", self.error_of("shop", "dict", "put", longest[:59], "k", "v"))
+        self.assertEqual(set(self.regions()), {"dict/shop:a:b", longest})
+        self.run_as("shop", "region", "drop", "dict/shop.-a.-b")
+        self.assertEqual(set(self.regions()), {longest})
+
+    def test_a_warning_reaches_the_user(self) -> None:
+        self.grid.set_users({"ana": 'read = "0..63MiB"'})
+        done = self.grid.mcomp("region", "create", "large", "2MiB")
+        self.assertRegex(done.stderr.decode(), r"^mcomp: warning: .*\bana\b")
+
+    def test_requests_are_repeated_after_a_lost_response(self) -> None:
+        proxy = self.enterContext(LossyProxy(self.grid.port(1)))
+        config = self.grid.path("proxied.cfg")
+        with open(self.grid.config, encoding="utf-8") as direct, open(config, "w", encoding="utf-8") as proxied:
+            proxied.write(direct.read().replace(f':{self.grid.port(1)}"', f':{proxy.listener.getsockname()[1]}"'))
+        steps = ((("create", "shop:r", 4096), 4096), (("grow", "shop:r", 8192), 8192), (("drop", "shop:r"), None))
+        for responses in range(100):
+            lost = 0
+            for arguments, length in steps:
+                proxy.responses_left = responses
+                done = subprocess.run([program("mcomp"), "-c", config, "--timeout", "0", "region", *map(str, arguments)], capture_output=True, check=False,
+                                      env=self.grid.environment_of("shop"), timeout=2 * PATIENCE_S)
+                self.assertEqual(done.returncode, 0, (responses, done))
+                lost += proxy.responses_left < 0
+                self.assertEqual(self.regions().get("shop:r", {}).get("size"), length)
+            if not lost:
+                return
+        self.fail("the commands need too many responses")
+
+
+class PreviousRelease(ClientCase):
+    def test_the_client_changes_the_directory_of_an_old_server(self) -> None:
+        launcher = ["/bin/sh", "-c", 'shift; exec "$0" "$@"', releases.server("5ace7b0")]
+        self.grid = self.enterContext(NamesGrid({"ana": 'read = "all"  write = "all"'}, nodes=2, launcher=launcher))
+        self.use_each_kind_of_data("ana")
+        self.assertIn("there is no region", self.error_of("ana", "read", "shop:none", 1))
+
+    def test_an_old_client_uses_the_names_that_exist(self) -> None:
+        old = releases.command_line("5ace7b0")
+        self.grid = self.enterContext(NamesGrid(USERS, nodes=2))
+        self.run_as("shop", "dict", "put", "shop:cart", "apples", "3")
+        self.assertEqual(self.grid.mcomp_as("shop", "dict", "get", "shop.-cart", "apples", executable=old).stdout.strip(), b"3")
+
+
+if __name__ == "__main__":
+    case.main()
