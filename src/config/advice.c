@@ -9,7 +9,7 @@
 
 #define VOTERS_MAX 5u /* maximum number of Raft voters; must match consensus_voters() */
 #define OVERLAPS_MAX 20u /* maximum number of warnings about overlapping names */
-#define STRUCTURE_BYTES_MIN (UINT64_C(1152) << 10) /* the smallest new queue: dict_small_length() for the smallest default length */
+#define STRUCTURE_BYTES_MIN (UINT64_C(256) << 10) /* the smallest default length that a node gives a structure */
 
 /** Counts the nodes whose two processes have the same host name, and stores the first such node in *first. */
 static uint32_t count_colocated_nodes(const struct config *config, uint32_t *first)
@@ -206,7 +206,7 @@ static void advise_on_users(const struct config *config, struct advice_collector
         advise_on_keywords(user, "names", &user->names, advice);
         advise_on_keywords(user, "read_names", &user->read_names, advice);
         if (user->names.count && user->quota < STRUCTURE_BYTES_MIN)
-            add_advice(advice, "the quota of user \"%s\" is too small for a dictionary or queue, which takes a little over 1 MiB: raise it, unless the user "
+            add_advice(advice, "the quota of user \"%s\" is too small for a dictionary or queue, which takes at least 256 KiB: raise it, unless the user "
                        "needs only locks and small regions", user->name);
         for (size_t j = i + 1; user->names.count && j < config->users && overlaps < OVERLAPS_MAX; j++)
             overlaps += advise_on_shared_names(user, &config->user[j], advice);

@@ -180,7 +180,7 @@ class Names(ClientCase):
                                       env=self.grid.environment_of("shop"), timeout=2 * PATIENCE_S)
                 self.assertEqual(done.returncode, 0, (responses, done))
                 lost += proxy.responses_left < 0
-                self.assertEqual(self.regions().get("shop:r", {}).get("size"), length)
+                self.assertEqual(self.regions().get("shop:r", {}).get("length"), length)
             if not lost:
                 return
         self.fail("the commands need too many responses")

@@ -119,7 +119,7 @@ static void likely_mistakes_get_a_warning(void **state)
         {SHOP "user web { names = \"x, sh*\" quota = all }", "the names shop:* of user \"shop\" and sh* of user \"web\" overlap"},
         {SHOP "user web { names = \"shop.-1\" quota = all }", "and shop:1 of user \"web\" overlap"},
         {SHOP "user web { names = cart quota = all }", "overlap"},
-        {"user a { names = a quota = 1MiB }", "the quota of user \"a\" is too small for a dictionary"},
+        {"user a { names = a quota = 252KiB }", "the quota of user \"a\" is too small for a dictionary"},
         {"user a { read_names = all }", "matches only the name all: write \"*\""},
     };
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
