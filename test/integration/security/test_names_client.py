@@ -90,12 +90,12 @@ class ClientCase(unittest.TestCase):
         self.run_as(user, "jobs", "put", "shop:mail", "hello")
         self.run_as(user, "log", "append", "shop:events", "hello")
         self.run_as(user, "lock", "shop:lock", "--", "true")
-        self.run_as(user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "4MiB")
+        self.run_as(user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "64KiB")
         self.run_as(user, "region", "grow", "shop:grid", 128)
         self.run_as(user, "write", "shop:grid+120", "--text", "end")
         regions = self.regions(user)
         self.assertLessEqual({"dict/shop:cart", "dict/shop:wide", "jobs/shop:mail", "log/shop:events", "shop:lock", "shop:grid"}, set(regions))
-        self.assertEqual((regions["shop:grid"]["shape"], regions["shop:grid"]["address"] % (4 << 20)), ([8, 2], 0))
+        self.assertEqual((regions["shop:grid"]["shape"], regions["shop:grid"]["address"] % (64 << 10)), ([8, 2], 0))
         for name in regions:
             if not name.startswith("dict-"):
                 self.run_as(user, "region", "drop", name)
