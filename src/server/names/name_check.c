@@ -45,6 +45,16 @@ static uint64_t find_end_of_gap(const struct name_table *table, uint64_t from)
     return end;
 }
 
+enum mcomp_status name_check_deny_directory(const struct rights *rights, bool write, struct err *err)
+{
+    char identity[IDENTITY_TEXT_BYTES];
+    identity_text(&rights->identity, identity);
+    if (!write)
+        return err_set(err, MCOMP_PERMISSION_DENIED, "%s may access the region directory only with plain reads and compares", identity);
+    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not change the region directory itself: to create, grow or drop regions with rights by name, upgrade "
+                   "this program", identity);
+}
+
 /** Implements rights.check_by_name. */
 static enum mcomp_status check_by_name(void *arg, bool write, uint64_t from, uint64_t to, struct err *err)
 {
@@ -59,10 +69,9 @@ static enum mcomp_status check_by_name(void *arg, bool write, uint64_t from, uin
     if (from >= to)
         return MCOMP_OK;
     uint64_t grid_bytes = config_grid_bytes(check->node->config);
-    identity_text(&check->rights.identity, identity);
     if (from < grid_bytes && from >= grid_bytes - directory_bytes_for(check->node->size))
-        return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s the region directory itself: to create, grow or drop regions with rights by name, use a "
-                       "newer version of mcomp", identity, write ? "change" : "watch or map");
+        return name_check_deny_directory(&check->rights, write, err);
+    identity_text(&check->rights.identity, identity);
     check->is_denied = from - check->node->base < check->node->size;
     check->write = write;
     check->address = from;
@@ -178,14 +187,18 @@ static enum name_verdict wait_for_fetch(const struct node *node, struct reply *r
 }
 
 /** Decides whether an OpenPart, which needs only the right to read, may also create or lengthen the structure. It gets here again on its worker. */
-static enum name_verdict check_open_part_writes(struct check *check, const struct wire_request *request, struct reply *reply)
+static enum name_verdict check_open_part_writes(struct check *check, const struct wire_request *request, struct reply *reply, struct err *err)
 {
-    struct err ignored;
-    if (!reply->grow)
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    if (!reply->grow || !(open->dict || open->jobs || open->log || open->min_bytes))
         return NAME_ALLOWED;
-    bool may_write = rights_check(&check->rights, true, request->address, request->address + request->length, &ignored) == MCOMP_OK;
+    bool may_write = rights_check(&check->rights, true, request->address, request->address + request->length, err) == MCOMP_OK;
     reply->retained->caller.may_create = may_write;
-    return may_write || !check->is_denied || is_read_only(check) || reply->caller->awaited_fetch ? NAME_ALLOWED : wait_for_fetch(check->node, reply);
+    if (may_write || !check->is_denied || is_read_only(check))
+        return NAME_ALLOWED;
+    if (!reply->caller->awaited_fetch)
+        return wait_for_fetch(check->node, reply);
+    return name_fetcher_get_result(check->node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_ACCESS, err) == MCOMP_OK ? NAME_ALLOWED : NAME_REFUSED;
 }
 
 enum name_verdict name_check_request(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct err *err)
@@ -196,7 +209,7 @@ enum name_verdict name_check_request(const struct executor *executor, const stru
     begin_check(&check, node, caller->held_rights, name_fetcher_get_table(node->names));
     check.request = server_operations[request->op].right == RIGHT_TO_PAGES ? request : NULL;
     if (op_check_rights(node, &check.rights, request, err) == MCOMP_OK)
-        return request->op == WIRE_OP_OPEN_PART ? check_open_part_writes(&check, request, reply) : NAME_ALLOWED;
+        return request->op == WIRE_OP_OPEN_PART ? check_open_part_writes(&check, request, reply, err) : NAME_ALLOWED;
     if (!check.is_denied)
         return NAME_REFUSED;
     if (request->op == WIRE_OP_RELEASE && lock_service_has_ticket(node->locks, caller, request))

@@ -23,6 +23,9 @@ bool name_check_may_read(const struct node *node, const struct rights *rights, u
 /** Returns true if the user may write all of [from, to), by name or by range, as far as the node last knew. Needs no restore gate. */
 bool name_check_could_write(const struct node *node, const struct rights *rights, uint64_t from, uint64_t to);
 
+/** Fails with PERMISSION_DENIED, for a request that accesses the directory in a way that patterns do not allow. Needs no restore gate. */
+enum mcomp_status name_check_deny_directory(const struct rights *rights, bool write, struct err *err);
+
 /** Returns what the caller's patterns allow in the region at `address`. For the fast paths. */
 static inline struct name_access name_check_get_access(const struct node *node, const struct caller *caller, uint64_t address)
 {

@@ -125,6 +125,7 @@ static void disconnect(struct name_fetcher *fetcher)
     fetcher->grid = NULL;
 }
 
+/** Tries twice, because it may have been this machine that stalled, or the handle may have an expired certificate. */
 static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t known_version, struct region_listing *listing, struct mcomp_error *error)
 {
     const struct name_fetcher_options *options = &fetcher->options;
@@ -135,17 +136,20 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
     if (node_count != fetcher->node_count)
         disconnect(fetcher);
     fetcher->node_count = node_count;
-    if (!fetcher->grid)
-        status = survey_connect_with_timeout(&fetcher->grid, CONNECT_TIMEOUT_MS, config, query.node, options->is_second, options->listen_at, error);
-    if (status != MCOMP_OK)
+    for (uint32_t attempt = 1; attempt <= 2; attempt++) {
+        if (!fetcher->grid)
+            status = survey_connect_with_timeout(&fetcher->grid, CONNECT_TIMEOUT_MS, config, query.node, options->is_second, options->listen_at, error);
+        if (fetcher->grid)
+            status = region_listing_fetch(fetcher->grid, &query, listing, attempt * TIMEOUT_MS, error);
+        if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_CANCELLED)
+            break;
+        if (attempt == 2 || (status != MCOMP_DEADLINE_EXCEEDED && status != MCOMP_UNAVAILABLE)) /* let a slow handshake finish */
+            disconnect(fetcher);
+    }
+    if (status != MCOMP_UNIMPLEMENTED)
         return status;
-    status = region_listing_fetch(fetcher->grid, &query, listing, TIMEOUT_MS, error);
-    if (status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_UNAVAILABLE) /* it may have been this machine that stalled */
-        status = region_listing_fetch(fetcher->grid, &query, listing, 2 * TIMEOUT_MS, error);
-    if (status == MCOMP_UNIMPLEMENTED) /* an older server does not guard the directory, so no entry can be trusted */
-        *listing = (struct region_listing){.is_unchanged = fetcher->table && !fetcher->table->listing.version};
-    else if (status != MCOMP_OK)
-        return status;
+    /* An older server does not guard the directory, so no entry can be trusted. */
+    *listing = (struct region_listing){.is_unchanged = fetcher->table && !fetcher->table->listing.version};
     return MCOMP_OK;
 }
 
@@ -298,7 +302,6 @@ void name_fetcher_discard(struct name_fetcher *fetcher)
     atomic_store(&fetcher->published, NULL);
     fetcher->is_discarded = true;
     fetcher->memory_id++;
-    fetcher->succeeded = 0;
     fetcher->requested = fetcher->started + 1;
     pthread_cond_signal(&fetcher->changed);
 }

@@ -190,6 +190,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
+    if (outcome == SEGMENT_UNDONE && err.code == MCOMP_PERMISSION_DENIED && reply->caller->has_patterns)
+        (void)err_set(&err, err.code, "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
