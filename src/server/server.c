@@ -374,10 +374,16 @@ static void names_fetched_cb(void *arg)
         io_thread_wake(server->io[i]);
 }
 
+static void revoke_locks_cb(void *arg, uint64_t from, uint64_t to)
+{
+    struct server *server = arg;
+    lock_service_revoke_range(server->node.locks, from, to);
+}
+
 static enum mcomp_status open_names(struct server *server, struct err *err)
 {
-    const struct name_fetcher_options options = {
-        .node = &server->node, .is_second = server->side == COUNCIL_SECOND, .listen_at = server->listen_at, .on_finished = names_fetched_cb, .arg = server};
+    const struct name_fetcher_options options = {.node = &server->node, .is_second = server->side == COUNCIL_SECOND, .listen_at = server->listen_at,
+                                                 .on_finished = names_fetched_cb, .revoke_locks = revoke_locks_cb, .arg = server};
     if (server->config.security.on && !(server->node.names = name_fetcher_open(&options)))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the name table");
     return MCOMP_OK;

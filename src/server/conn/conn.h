@@ -240,8 +240,8 @@ void conn_wait_for_names(struct conn *conn, struct retained_request *retained);
 /** Returns the fetch that a Take or Release must wait for, so that it does not overtake an earlier one for the same lock. Returns 0 if there is none. */
 uint64_t conn_find_earlier_lock_change(const struct conn *conn, const struct wire_request *request);
 
-/** Runs the requests whose fetch has finished. */
-void conn_resume_name_waiters(struct io_thread *io);
+/** Passes each request whose fetch has finished to `resume`, oldest first. */
+void conn_resume_name_waiters(struct io_thread *io, void (*resume)(struct io_thread *io, struct retained_request *retained));
 
 /* ---- conn_request.c ---- */
 

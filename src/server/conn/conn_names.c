@@ -24,7 +24,7 @@ void conn_wait_for_names(struct conn *conn, struct retained_request *retained)
     conn->waiting_lock_changes += is_lock_change(retained->request.message.op);
     conn_note_unusual(conn);
     if (name_fetcher_has_finished(io->server->node.names, retained->caller.awaited_fetch))
-        io_thread_wake(io);
+        ev_async_send(io->loop, &io->wake);
 }
 
 uint64_t conn_find_earlier_lock_change(const struct conn *conn, const struct wire_request *request)
@@ -39,26 +39,7 @@ uint64_t conn_find_earlier_lock_change(const struct conn *conn, const struct wir
     return fetch;
 }
 
-static void resume(struct io_thread *io, struct retained_request *retained)
-{
-    struct conn *conn = retained->conn;
-    if (!(server_operations[retained->request.message.op].flags & OP_DEFERRED_REPLY)) {
-        workers_submit(io->server->workers, &retained->task);
-        return;
-    }
-    conn->waiting_lock_changes -= is_lock_change(retained->request.message.op);
-    conn_note_unusual(conn);
-    if (conn->state != CONN_OPEN || conn->stopping || conn->broken || !conn_refresh_rights(conn)) {
-        retained->refusal = MCOMP_UNAVAILABLE;
-        retained->refusal_text = conn_stopping_text(conn);
-    }
-    retained->task.run(&retained->task, &io->executor);
-    if (conn->state != CONN_DEAD)
-        conn_flush(conn); /* a watch may have written its reply */
-    conn_settle(conn);
-}
-
-void conn_resume_name_waiters(struct io_thread *io)
+void conn_resume_name_waiters(struct io_thread *io, void (*resume)(struct io_thread *io, struct retained_request *retained))
 {
     uint64_t finished = 0;
     struct task **link = &io->name_waiters, *previous = NULL;
@@ -76,6 +57,7 @@ void conn_resume_name_waiters(struct io_thread *io)
         *link = waiter->task.next;
         if (!*link)
             io->last_name_waiter = previous;
+        waiter->conn->waiting_lock_changes -= is_lock_change(waiter->request.message.op);
         resume(io, waiter);
     }
 }

@@ -100,6 +100,25 @@ static void flush_confirmed(struct io_thread *io)
     }
 }
 
+/** Runs a request whose fetch of the name table has finished. Locks and watches must run on this thread. */
+static void resume_name_waiter(struct io_thread *io, struct retained_request *retained)
+{
+    struct conn *conn = retained->conn;
+    if (!(server_operations[retained->request.message.op].flags & OP_DEFERRED_REPLY)) {
+        workers_submit(io->server->workers, &retained->task);
+        return;
+    }
+    conn_note_unusual(conn);
+    if (conn->state != CONN_OPEN || conn->stopping || conn->broken || !conn_refresh_rights(conn)) {
+        retained->refusal = MCOMP_UNAVAILABLE;
+        retained->refusal_text = conn_stopping_text(conn);
+    }
+    retained->task.run(&retained->task, &io->executor);
+    if (conn->state != CONN_DEAD)
+        conn_flush(conn); /* a watch may have written its reply */
+    conn_settle(conn);
+}
+
 static void reclaim_buffer(struct conn *conn)
 {
     if (conn_reclaim_buffer(conn))
@@ -143,7 +162,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         io->rights_version = atomic_load(&rights_version);
         for_each_conn(io, conn_renew_rights);
     }
-    conn_resume_name_waiters(io);
+    conn_resume_name_waiters(io, resume_name_waiter);
     if (io->close_requests_seen != atomic_load(&connected_users_close_requests)) {
         io->close_requests_seen = atomic_load(&connected_users_close_requests);
         for_each_conn(io, conn_close_if_requested);

@@ -5,7 +5,7 @@
 
 #include "core/regions/format.h"
 #include "server/names/directory_change.h"
-#include "server/names/name_check.h"
+#include "server/names/name_rights.h"
 
 /* ---- the directory's extent ---- */
 
@@ -94,7 +94,7 @@ static bool touches_directory(const struct node *node, struct directory_view *vi
 static bool is_misjudged_read(const struct node *node, const struct directory_view *view, uint64_t address, uint64_t length, struct err *err)
 {
     return length > 0 && directory_guard_is_near(node, address + length) && address < view->filter.from && rights_have_patterns(view->rights) &&
-           !name_check_may_read(node, view->rights, address, address + length) &&
+           !name_rights_may_read(node, view->rights, address, address + length) &&
            rights_check(view->rights, false, address, address + length, err) != MCOMP_OK;
 }
 

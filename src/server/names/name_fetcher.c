@@ -13,7 +13,7 @@
 #include "net/daemon/rights.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
-#include "server/request/lock_service.h"
+#include "server/request/waiting.h"
 #include "server/structures/structure_table.h"
 
 #define POLL_NS UINT64_C(1000000000)
@@ -58,10 +58,11 @@ static bool is_vacated(const struct listed_region *region, const struct name_tab
 }
 
 /** Ends the locks in a vacated region, whose waiters would write to it, and stops background work on its structure. */
-static void vacate(const struct node *node, const struct mcomp_region_info *info)
+static void vacate(const struct name_fetcher_options *options, const struct mcomp_region_info *info)
 {
+    const struct node *node = options->node;
     struct structure_record record;
-    lock_service_revoke_range(node->locks, info->address, info->address + info->bytes);
+    options->revoke_locks(options->arg, info->address, info->address + info->bytes);
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
         if (structure_table_get(node->structures, i, &record) && node->base + record.offset - info->address < info->bytes)
             structure_table_remove(node->structures, i, record.id);
@@ -69,14 +70,15 @@ static void vacate(const struct node *node, const struct mcomp_region_info *info
 }
 
 /** Ends what the old table allowed and the new one does not. No request may still be using the old table. */
-static void end_lost_rights(const struct node *node, const struct name_table *before, const struct name_table *after)
+static void end_lost_rights(const struct name_fetcher_options *options, const struct name_table *before, const struct name_table *after)
 {
+    const struct node *node = options->node;
     bool has_lost = false;
     for (size_t i = 0; i < before->listing.count; i++) {
         const struct listed_region *region = &before->listing.region[i], *successor = name_table_find_successor(after, &region->entry);
         has_lost |= region->grants_rights && !(successor && successor->grants_rights);
         if (is_vacated(region, after))
-            vacate(node, &region->entry.info);
+            vacate(options, &region->entry.info);
     }
     if (has_lost) { /* waiting requests and watches are checked again, and clients verify their handles */
         restore_gate_renew_region_epoch(node->gate);
@@ -102,7 +104,7 @@ static bool publish(struct name_fetcher *fetcher, struct name_table *table, uint
     if (is_current && old) {
         restore_gate_wait_for_requests(node->gate);
         if (table && !was_discarded) /* otherwise a reload or the restore has ended the rights */
-            end_lost_rights(node, old, table);
+            end_lost_rights(&fetcher->options, old, table);
     }
     name_table_free(is_current ? old : table);
     return is_current;

@@ -15,6 +15,7 @@ struct name_fetcher_options {
     bool is_second;                          /* this is the node's second process */
     const struct config_endpoint *listen_at; /* borrowed */
     void (*on_finished)(void *arg);          /* called, on any thread, when a fetch that was requested has finished */
+    void (*revoke_locks)(void *arg, uint64_t from, uint64_t to); /* called on the fetcher's thread when the region at [from, to) no longer exists */
     void *arg;
 };
 

@@ -13,6 +13,7 @@
 #include "server/journal/writer.h"
 #include "server/names/directory_guard.h"
 #include "server/names/name_check.h"
+#include "server/names/name_rights.h"
 #include "server/request/feed.h"
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
@@ -138,10 +139,9 @@ static __attribute__((noinline)) enum execute_result run_by_name(const struct ex
     struct executor refusing;
     struct err err;
     enum name_verdict verdict = name_check_request(executor, request, reply, &err);
-    bool is_transaction = server_operations[request->op].flags & OP_CLIENT;
     if (verdict == NAME_MUST_WAIT)
         return EXECUTED_WAIT;
-    if (verdict == NAME_REFUSED || (verdict == NAME_REFUSED_IF_NEW && !is_transaction))
+    if (verdict == NAME_REFUSED)
         return reply_fail(executor->node, request, reply, err.code, err.text);
     if (verdict == NAME_REFUSED_IF_NEW) {
         refusing = *executor;
@@ -415,7 +415,7 @@ static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, ui
 static ALWAYS_INLINE bool may_access(const struct node *node, const struct caller *caller, struct name_access *access, bool write, uint64_t from, uint64_t to)
 {
     if (caller->has_patterns && !name_access_covers(access, write, from, to))
-        *access = name_check_get_access(node, caller, from);
+        *access = name_rights_get_access(node, caller, from);
     return (caller->has_patterns && name_access_covers(access, write, from, to)) || rights_cover_range(caller->rights, write, from, to);
 }
 

@@ -19,7 +19,7 @@ struct executor {
     struct stats *stats;
     bool may_sleep;      /* True on workers, which may block on semaphores and run slow operations. */
     uint64_t received_ns; /* When the request arrived, if it may have waited since. Otherwise 0. */
-    const struct err *refusal; /* If not NULL, the current transaction fails with this error, unless it has a recorded result. */
+    const struct err *refusal; /* If not NULL, the current transaction or Release fails with this error, unless it has a recorded result or a ticket. */
     const struct segment_filter *filter; /* Hides directory entries from the current request, or NULL. */
 };
 

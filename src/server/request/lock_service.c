@@ -11,7 +11,7 @@
 #include "base/lock_guard.h"
 #include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
-#include "server/names/name_check.h"
+#include "server/names/name_rights.h"
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -240,7 +240,7 @@ static bool may_hold_cb(void *arg UNUSED, const struct lockmgr_conn *lock_conn, 
     const struct conn *conn = (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
     uint64_t end = address + ATOMIC_WORD_BYTES;
     if (conn->caller.has_patterns)
-        return name_check_could_write(&conn->io->server->node, conn->rights, address, end);
+        return name_rights_could_write(&conn->io->server->node, conn->rights, address, end);
     return !conn->rights || (rights_cover_range(conn->rights, false, address, end) && rights_cover_range(conn->rights, true, address, end));
 }
 
@@ -309,16 +309,13 @@ enum execute_result run_release(const struct executor *executor, const struct wi
                                         .value = params->value, .memory_id = params->memory};
     bool held;
     acquire_service(locks, executor->writer);
+    if (executor->refusal && !lockmgr_has_ticket(locks->owners, &args.id, args.ticket, args.address)) { /* a client may forget a lock that it has lost */
+        release_service(locks);
+        return reply_fail(executor->node, request, reply, executor->refusal->code, executor->refusal->text);
+    }
     enum lockmgr_result outcome = lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
     return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
-}
-
-bool lock_service_has_ticket(struct lock_service *locks, const struct caller *caller, const struct wire_request *release)
-{
-    const struct lock_owner_id id = owner_id_of(caller, &release->full->release->owner);
-    LOCK_GUARD(&locks->lock);
-    return lockmgr_has_ticket(locks->owners, &id, release->full->release->ticket, release->address);
 }
 
 uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)

@@ -34,9 +34,6 @@ enum lockmgr_conn_need lock_service_conn_need(const struct conn *conn);
 /** Ends all locks in [from, to), whose region no longer exists. Holders lose them, and waiters look the name up again. Thread-safe. */
 void lock_service_revoke_range(struct lock_service *locks, uint64_t from, uint64_t to);
 
-/** Returns true if the ticket in a Release request exists, and belongs to the caller. */
-bool lock_service_has_ticket(struct lock_service *locks, const struct caller *caller, const struct wire_request *release);
-
 /** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
 void lock_service_renew_rights(struct conn *conn);
 

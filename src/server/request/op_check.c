@@ -6,7 +6,7 @@
 
 #include "core/regions/format.h"
 #include "server/names/directory_guard.h"
-#include "server/names/name_check.h"
+#include "server/names/name_rights.h"
 
 static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
 {
@@ -174,7 +174,7 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
     case RIGHT_TO_NAME:
         to = config_grid_bytes(node->config);
         code = rights_check(rights, true, to - PAGE_BYTES, to, err);
-        return code != MCOMP_OK && rights_have_patterns(rights) ? name_check_deny_directory(rights, true, err) : code;
+        return code != MCOMP_OK && rights_have_patterns(rights) ? name_rights_deny_directory(rights, true, err) : code;
     case RIGHT_TO_MONITOR:
         return rights_check_privilege(rights, MAY_MONITOR, "see statistics and diagnosis", err);
     case RIGHT_TO_RESTORE:

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "server/names/name_check.h"
+#include "server/names/name_rights.h"
 #include "server/journal/writer.h"
 #include "server/names/directory_guard.h"
 #include "server/structures/dict_lookup.h"
@@ -79,7 +79,7 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     if (target->dict.cache)
         batch->reads = node->cache_reads;
     uint64_t from = part->address, to = from + part->length;
-    const struct name_access access = batch->caller->has_patterns ? name_check_get_access(node, batch->caller, from) : (struct name_access){0};
+    const struct name_access access = batch->caller->has_patterns ? name_rights_get_access(node, batch->caller, from) : (struct name_access){0};
     target->may_read = !rights || name_access_covers(&access, false, from, to) || rights_cover_range(rights, false, from, to);
     if (!target->may_read)
         return;
