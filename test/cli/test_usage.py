@@ -110,7 +110,7 @@ class WrongUsage(Folder):
         self.refused("read", "0", "1", "2", text='unexpected argument "2"')
         self.refused("read", "0zero", "1", text='ADDR: "0zero" is not a size')
         self.refused("read", "ze_ro+one", "1", text='ADDR: "one" is not a size')
-        self.refused("read", "ze:ro", "1", text='ADDR: "ze:ro" is not a name for a region')
+        self.refused("read", "ze,ro", "1", text='ADDR: "ze,ro" is not a name for a region')
         self.refused("read", "-1", "1", text='ADDR: "-1" is not a size')
         self.refused("read", "0", "20EiB", text="too large")
         self.refused("add", "0", "1.5", text='DELTA: "1.5" is not an integer')

@@ -60,7 +60,7 @@ def sanitized():
 
 
 def random_digits(count=9):
-    """Returns digits that make a grid's name unique. A process id would not do: a killed test leaves its segments behind, and a later one can get the same id."""
+    """Returns digits that make a grid's name unique. A process id would not do: a killed test leaves its segments behind, and ids are reused."""
     return f"{secrets.randbelow(10**count):0{count}}"
 
 
