@@ -11,7 +11,7 @@
 /** Returns true if this handle sends these requests. */
 bool region_remote_is_used(const struct mcomp *grid);
 
-/** Creates the region that `entry` describes, and replaces *entry with the new one. `options` has the caller's wishes for the placement.
+/** Creates the region that `entry` describes, and replaces *entry with the new one. `options` controls the placement.
  *  Errors: PERMISSION_DENIED; those of mcomp_region_create() without `or_open`. */
 MUST_CHECK enum mcomp_status region_remote_create(const struct region_call *call, const struct mcomp_region_options *options, struct region_entry *entry);
 

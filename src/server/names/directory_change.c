@@ -8,6 +8,7 @@
 
 #include "config/patterns.h"
 #include "core/regions/format.h"
+#include "server/names/region_rules.h"
 
 /** The state of one check. */
 struct change {
@@ -115,6 +116,8 @@ static bool check_user_entry(struct change *change, const struct region_entry *b
     change->next.used += after->slot == change->current.used;
     if (!covers_region(&change->rights->write, before)) /* The user may be unable to see this entry, so the message does not describe it. */
         return deny(change, "change this directory entry", "its region is outside the user's  write  ranges");
+    if (is_new && region_rules_check_slot(change->rights, change->current.slots, after->slot, change->err) != MCOMP_OK)
+        return false;
     return after->state == REGION_FREE || check_new_entry(change, before, after);
 }
 

@@ -13,6 +13,7 @@
 
 #define QUOTA_DIVISOR 16u                          /* a structure's default length is at most this fraction of its quota, ... */
 #define DEFAULT_BYTES_MIN (4u * DICT_BLOCK_BYTES) /* ... but large enough to be used */
+#define PROBE_TIMEOUT_DIVISOR 16u                  /* the query for a node's version may take this fraction of a request's timeout */
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
 enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
@@ -31,6 +32,7 @@ struct change {
     bool overflows;              /* other users' ranges are no longer avoided */
     bool may_overflow;           /* the last admission excluded such ranges, and the region could use them */
     struct region_entry old;     /* the region before it grows */
+    bool is_probed[GRID_NODES_MAX]; /* the node was asked for its version */
 };
 
 static enum mcomp_status fail(struct change *change, const struct err *err)
@@ -42,6 +44,29 @@ static enum mcomp_status fail(struct change *change, const struct err *err)
 static bool lacks_room(const struct change *change, enum mcomp_status status)
 {
     return status == MCOMP_RESOURCE_EXHAUSTED && change->result->error.node == MCOMP_NO_NODE;
+}
+
+/* ---- rolling upgrades ----
+ * Servers before 0.4 give other nodes no access to their memory. They know no patterns either, so until they are upgraded, the client does the work itself. */
+
+static enum mcomp_status report_old_node(uint32_t node, struct err *err)
+{
+    return err_set(err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs an older version: upgrade the servers first", node);
+}
+
+/** Checks the nodes of a region before it is dropped, since the client could not take over afterwards. A node that does not respond in time passes. */
+static enum mcomp_status check_node_versions(struct change *change, const struct mcomp_region_info *info, struct err *err)
+{
+    struct mcomp_error ignored;
+    const struct region_call call = {.grid = change->call.grid, .timeout_ms = 1 + change->call.timeout_ms / PROBE_TIMEOUT_DIVISOR, .error = &ignored};
+    uint64_t segment = mcomp_segment_size(call.grid), end = info->address + info->bytes;
+    for (uint32_t node = (uint32_t)(info->address / segment); node + 1 < change->config->nodes && node * segment < end; node++) {
+        bool is_current;
+        if (!change->is_probed[node] && region_query_migration_support(&call, node, &is_current) == MCOMP_OK && !is_current)
+            return report_old_node(node, err);
+        change->is_probed[node] = true;
+    }
+    return MCOMP_OK;
 }
 
 /* ---- the policy ---- */
@@ -70,7 +95,7 @@ static enum mcomp_status check_quotas(struct change *change, const struct region
     if (change->grant.rights->user && quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
     change->shortage = LACKS_SLOT;
-    if (!old && region_rules_check_slot(&change->grant, directory, changed->slot, err) != MCOMP_OK)
+    if (!old && region_rules_check_slot(change->grant.rights, directory->header.slots, changed->slot, err) != MCOMP_OK)
         return err->code;
     change->shortage = !old && changed->slot == directory->header.slots ? LACKS_SLOT : LACKS_MEMORY;
     return MCOMP_OK;
@@ -120,6 +145,8 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
         change->may_overflow = change->may_overflow && !(old && could_migrate(change, directory, changed->info.bytes));
         limits->whole_pages = change->grant.is_private;
     }
+    if (old && !changed && !config_has_patterns(change->config) && check_node_versions(change, &old->info, err) != MCOMP_OK)
+        return err->code;
     if (old && strcmp(old->info.name, change->grant.name) == 0)
         change->old = *old;
     limits->excluded = change->excluded.item;
@@ -333,7 +360,12 @@ static enum mcomp_status create_or_grow(struct change *change)
         change->result->entry = change->old;
         change->result->entry.info.bytes = change->request->length;
     }
-    if (status == MCOMP_OK && change->overflows)
+    if (status == MCOMP_PERMISSION_DENIED && change->result->error.node != MCOMP_NO_NODE && !config_has_patterns(change->config)) {
+        struct err err;
+        (void)report_old_node(change->result->error.node, &err);
+        return fail(change, &err);
+    }
+    if (status == MCOMP_OK && change->overflows && change->grant.basis != REGION_BY_RANGE) /* a user's range is shared because mcomp.cfg says so */
         warn_of_overflow(change);
     if (lacks_room(change, status) && change->shortage == LACKS_MEMORY)
         explain_lack_of_memory(change);

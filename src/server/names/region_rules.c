@@ -74,10 +74,10 @@ static enum mcomp_status authorize_by_range(const struct region_grant *grant, bo
             return rights_deny_name(rights, true, grant->action, grant->name, err);
         return err_wrap(err, MCOMP_PERMISSION_DENIED, "to %s %s, a user needs it in `names`, or rights to the region directory", grant->action, grant->name);
     }
-    if (rights->writes_all || is_own)
+    if (rights->writes_all || is_own || !config_has_patterns(rights->config)) /* without patterns, the user could write any entry itself */
         return MCOMP_OK;
     if (!patterns_strip_prefix(grant->name))
-        return deny(grant, "the name is reserved for the servers and for restores", err);
+        return deny(grant, "the name is reserved for the servers and for restores: ask an administrator", err);
     if (any_user_matches(rights->config, true, grant->name))
         return deny(grant, "the name matches another user's `names`: choose another, or add it to this user's `names` in mcomp.cfg", err);
     return MCOMP_OK;
@@ -169,11 +169,11 @@ enum mcomp_status region_rules_check_entry(const struct region_grant *grant, con
     return status == MCOMP_OK && names_data ? check_in_place(grant, directory, &changed->info, err) : status;
 }
 
-enum mcomp_status region_rules_check_slot(const struct region_grant *grant, const struct region_directory *directory, uint32_t slot, struct err *err)
+enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t slots, uint32_t slot, struct err *err)
 {
-    uint32_t slots = directory->header.slots, reserved = slots / RESERVED_SLOTS_DIVISOR;
+    uint32_t reserved = slots / RESERVED_SLOTS_DIVISOR;
     reserved = reserved < RESERVED_SLOTS_MAX ? reserved : RESERVED_SLOTS_MAX;
-    if (!grant->rights->user || slot < slots - reserved)
+    if (!rights->user || slot < slots - reserved)
         return MCOMP_OK;
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the region directory is full: users have %" PRIu32 " of its %" PRIu32 " entries, and the rest is for "
                    "administrators and migrations: drop a region that is not needed, or keep several things in one region", slots - reserved, slots);

@@ -39,9 +39,8 @@ MUST_CHECK enum mcomp_status region_rules_authorize(struct region_grant *grant, 
 MUST_CHECK enum mcomp_status region_rules_check_entry(const struct region_grant *grant, const struct region_directory *directory,
                                                       const struct region_entry *old, const struct region_entry *changed, struct err *err);
 
-/** Checks that a user leaves the directory's last slots to administrators and migrations. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status region_rules_check_slot(const struct region_grant *grant, const struct region_directory *directory, uint32_t slot,
-                                                     struct err *err);
+/** Checks that a user leaves the last of the directory's `slots` to administrators and migrations. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t slots, uint32_t slot, struct err *err);
 
 /** Adds the pages that private regions fill only in part. No other region may get the rest. */
 void region_rules_add_private_pages(struct region_spans *spans, const struct config *config, const struct region_directory *directory,

@@ -232,6 +232,14 @@ class Changing(DirectoryCase):
         self.store(slot(MINE), entry(5, "mine", OWN, flags=SUSPECT))
         self.assert_denied(self.change(ranger, {MINE: ENTRIES[MINE]}, CHANGED), "region trust")
 
+    def test_a_user_leaves_the_last_entries_to_administrators(self):
+        ranger, reserved = self.connect("ranger"), SLOTS - SLOTS // 16
+        full, after = header(9, 8, reserved), header(10, 9, reserved + 1)
+        self.store(HEADER, full)
+        self.assert_denied(self.change(ranger, {reserved: entry(8, "new", OWN + 4096)}, after, full), "administrators", "RESOURCE_EXHAUSTED")
+        self.assertEqual(said(self.change(self.root, {reserved: entry(8, "new", OWN + 4096)}, after, full)), "COMMITTED")
+        self.assertEqual(said(self.change(ranger, {reserved: entry(8, "new", OWN + 4096, 8192)}, header(11, 9, reserved + 1), after)), "COMMITTED")
+
     def test_a_change_cannot_wait_for_a_header_that_it_predicts(self):
         """It could not be checked against that directory. A client that has only lost a race gets the same result, and tries again."""
         response = self.change(self.connect("ranger"), {PAYROLL: FREE}, header(11, 8, 7), before=CHANGED, wait_ms=60000, timeout_ms=30000)

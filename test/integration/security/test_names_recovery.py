@@ -219,6 +219,15 @@ class RestoreByName(RecoveryTestCase):
         self.assertIn(b"opened", self.grid.mcomp_as("shop", "log", "read", "shop:events").stdout)
         self.assertEqual(self.read("pay:new"), self.marked("pay:new", 64 * KIB))
 
+    def test_without_patterns_a_user_with_ranges_restores_into_them(self):
+        self.grid = self.enterContext(NamesGrid({"app": f'read = "all"  write = "{K}..{2 * K}"  snapshots = true'}, nodes=2, segment_size=K, snapd=True))
+        self.grid.mcomp_as("app", "dict", "put", "cart", "apples", "3")
+        self.snapshot()
+        self.grid.mcomp_as("app", "region", "drop", "dict/cart")
+        self.grid.mcomp_as("app", "snapshot", "restore", "--yes", "newest", "dict/cart")
+        self.assertEqual(self.grid.mcomp_as("app", "dict", "add", "cart", "pears", 2).stdout.strip(), b"2")
+        self.assertEqual(self.grid.mcomp_as("app", "dict", "get", "cart", "apples").stdout.strip(), b"3")
+
 
 if __name__ == "__main__":
     case.main()

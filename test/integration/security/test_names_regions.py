@@ -341,6 +341,10 @@ class SmallGrids(unittest.TestCase):
             self.assertEqual([response["message"].count("administrators") for response in answers if response["status"] != "OK"], [1] * 3)
             self.assertEqual(call(root, "create_region", **creation("nightly", 64))["status"], "OK")
 
+    def test_users_who_share_a_range_get_no_warning(self):
+        with NamesGrid({"app": 'read = "all"  write = "128KiB..256KiB"', "report": 'read = "128KiB..256KiB"'}, segment_size="256KiB") as grid:
+            self.assertEqual(grid.mcomp_as("app", "region", "create", "totals", PAGE).stderr, b"")
+
     def test_without_tls_clients_change_the_directory_themselves(self):
         with Grid(tls=False) as grid, Connection(grid.port(), tls=False) as node:
             self.assertEqual([node.call("create_region", **creation("x"))["status"], node.call("check_name", name="x")["status"],
