@@ -209,6 +209,13 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     return is_new;
 }
 
+void migration_clear_problem(struct migration_shared *shared)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->status.problem[0] = '\0';
+    pthread_mutex_unlock(&shared->lock);
+}
+
 /* ---- the seal ---- */
 
 void migration_begin_seal(struct migration_shared *shared, uint64_t token, uint64_t expiry_ns)

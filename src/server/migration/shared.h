@@ -64,6 +64,9 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
  *  `sets_status` also becomes the problem in the status, which an empty one clears. Returns true if it is a new problem. */
 bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool sets_status);
 
+/** Removes the problem from the status. */
+void migration_clear_problem(struct migration_shared *shared);
+
 /* ---- the seal ---- */
 
 /** Announces a seal before it is stored. Requests respect it until `expiry_ns`. */

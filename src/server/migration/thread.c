@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -34,6 +35,8 @@ struct migration_thread {
     uint32_t balanced_nodes; /* node count at the last check of the balance */
     uint32_t aborted_sends;  /* consecutive balance_send() calls that returned ABORTED */
     bool awaits_node;        /* the last check found a node unavailable. The thread stays connected, so that a slow handshake can finish */
+    bool has_problem;        /* the status reports a problem */
+    struct space_demand problem_demand; /* the demand that met that problem */
 };
 
 /* ---- the connection ---- */
@@ -106,10 +109,33 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
     bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_CANCELLED;
     bool is_problem = status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
+    if (is_problem || context->has_grown) {
+        thread->has_problem = is_problem;
+        thread->problem_demand = *demand;
+    }
     if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem || context->has_grown))
         log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
     else if (is_transient)
         log_line(LOG_DEBUG, "migration", "grow", "", "%s", thread->error.text);
+}
+
+/** Clears the problem in the status once its structure has been dropped, has moved, or has been replaced by another. */
+static void clear_outdated_problem(struct migration_thread *thread)
+{
+    static const uint8_t zeros[DICT_HEADER_BYTES];
+    const struct node *node = thread->context.node;
+    const struct space_demand *demand = &thread->problem_demand;
+    uint8_t header[DICT_HEADER_BYTES];
+    struct dict dict;
+    struct err err;
+    if (!thread->has_problem || demand->offset + sizeof header > node->size || restore_gate_is_closed(node->gate) ||
+        segment_read(node->segment, demand->offset, sizeof header, header, true) != SEGMENT_DONE)
+        return;
+    if (memcmp(header, zeros, sizeof header) == 0 || dict_is_tombstone(header) ||
+        (demand->id && dict_parse_header(header, node->size - demand->offset, &dict, &err) == MCOMP_OK && dict.id != demand->id)) {
+        migration_clear_problem(thread->context.shared);
+        thread->has_problem = false;
+    }
 }
 
 static void clean_up_if_needed(struct migration_thread *thread)
@@ -176,6 +202,7 @@ static void *migration_main(void *arg)
             serve_demand(thread, &demand);
         is_busy = has_demand || compact_if_needed(thread) || balance_if_due(thread);
         clean_up_if_needed(thread);
+        clear_outdated_problem(thread);
         if (!is_busy && !was_busy && !thread->awaits_node)
             disconnect(context);
     }

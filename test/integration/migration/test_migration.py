@@ -478,14 +478,19 @@ class Policy(MigrationTestCase):
         for server in self.grid.servers.values():
             server.kill(signal.SIGHUP)
         wait_until(lambda: all(RELOADED in server.log() for server in self.grid.servers.values()), what="the servers to reload mcomp.cfg")
-        self.fill("dict/d", part)
+        number, refusals = self.fill("dict/d", part), 0
+        while refusals < 50:  # One refusal does not prove that the whole part is full, and only then does the doctor report it.
+            number += 1
+            refusals += self.put("dict/d", self.open("dict/d"), b"%d" % number) is None
         part = self.open("dict/d")
         self.assertEqual((part["address"], part["length"]), (20 * MIB, 4 * MIB))
         self.assertIn("same rights", self.status(1)["migration"]["problem"])
         findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
         ((state, text),) = ((finding["state"], finding["text"]) for finding in findings if finding["check"] == "dictionaries")
-        self.assertEqual(state, "bad")
+        self.assertEqual(state, "bad", findings)
         self.assertRegex(text, "^dict/d is .* new keys are refused: .* give its users more addresses")
+        self.grid.mcomp("region", "drop", "dict/d")
+        wait_until(lambda: not self.status(1)["migration"].get("problem"), what="the problem to go away with its dictionary")
 
     def test_the_parts_of_a_dictionary_stay_on_their_nodes(self):
         self.start(nodes=3, size=8 * MIB)
