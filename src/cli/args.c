@@ -272,6 +272,16 @@ enum mcomp_status args_options(int argc, char **argv, enum args_mode mode, struc
     return status;
 }
 
+/** Fails with the operand's help text, joined into one line. */
+static enum mcomp_status report_missing(const struct arg_spec *spec, struct err *err)
+{
+    char help[ERR_TEXT_BYTES];
+    (void)snprintf(help, sizeof help, "%s", spec->help);
+    for (char *newline = strchr(help, '\n'); newline; newline = strchr(newline, '\n'))
+        *newline = ' ';
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is missing: %s", spec->name, help);
+}
+
 enum mcomp_status args_operands(const struct arg_spec *specs, size_t count, void *target, const struct arg_rest *rest, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
@@ -287,7 +297,7 @@ enum mcomp_status args_operands(const struct arg_spec *specs, size_t count, void
         if (next >= rest->count) {
             if (specs[i].optional)
                 return MCOMP_OK;
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is missing: %s", specs[i].name, specs[i].help);
+            return report_missing(&specs[i], err);
         }
         if (specs[i].kind == ARG_LIST) {
             *(struct arg_list *)(void *)((char *)target + specs[i].offset) = (struct arg_list){rest->operands + next, rest->count - next};

@@ -107,6 +107,7 @@ class WrongUsage(Folder):
     def test_missing_superfluous_and_wrong_operands(self):
         self.refused("read", text="ADDR is missing")
         self.refused("read", "0", text="LEN is missing")
+        self.refused("lock", "list", text="or an address")
         self.refused("read", "0", "1", "2", text='unexpected argument "2"')
         self.refused("read", "0zero", "1", text='ADDR: "0zero" is not a size')
         self.refused("read", "ze_ro+one", "1", text='ADDR: "one" is not a size')
