@@ -10,6 +10,7 @@
  * surviving part, which may have been dropped, get only the space that is left. */
 #include "restore/rebuild.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,6 +22,7 @@
 #define ID_MAX (UINT64_C(1) << 62)             /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
 #define EMPTY_PART_BYTES (UINT64_C(1) << 20)   /* length of a part that starts empty */
 #define EMPTY_PART_BYTES_MIN (UINT64_C(256) << 10)
+#define LISTED_NODES_MAX 4u                    /* node numbers in one warning */
 #define ALL_KEYS ((struct hash_range){0, UINT32_MAX})
 
 /** Selects structures by whether they have a part on a surviving node. */
@@ -490,6 +492,24 @@ static void number_entries(const struct placement *placement, struct region_dire
     }
 }
 
+/** Reports the surviving nodes without a name table, since nothing else shows that regions are missing there. */
+static void report_missing_tables(const struct placement *placement)
+{
+    const struct placement_input *input = placement->input;
+    char list[64] = "";
+    size_t length = 0, count = 0;
+    for (uint32_t node = 0; input->tables && node < input->nodes; node++) {
+        if (input->lost[node] || input->tables->state[node] == TABLE_PRESENT)
+            continue;
+        if (count < LISTED_NODES_MAX)
+            length += (size_t)snprintf(list + length, sizeof list - length, "%s%" PRIu32, count ? ", " : "", node);
+        count++;
+    }
+    if (count)
+        placement_report(placement, "node%s %s%s could not report %s regions: any that are not suspect now have lost their names, but not their data",
+                         count > 1 ? "s" : "", list, count > LISTED_NODES_MAX ? " and more" : "", count > 1 ? "their" : "its");
+}
+
 static void report_suspects(const struct placement *placement, const struct region_directory *directory)
 {
     size_t count = 0;
@@ -524,6 +544,7 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
     directory->entries = calloc(directory->header.slots + 1, sizeof *directory->entries);
     if (!directory->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    report_missing_tables(placement);
     enum mcomp_status status = survivors_find(placement, &rebuild.survivors, err);
     size_t reported = strlen(placement->problem);
     if (status == MCOMP_OK)

@@ -12,7 +12,9 @@
 #include "base/clock.h"
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/file_patterns.h"
 #include "cli/output/output.h"
+#include "client/regions/listing.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
 #include "restore/restore.h"
@@ -263,15 +265,58 @@ static void explain_choices(const struct grid_state *state)
     printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
 }
 
+/** Returns true if the node is known to have no name table. A table of an absent directory counts as none, as it does in the recovery. */
+static bool lacks_name_table(const struct grid_state *state, uint32_t node)
+{
+    struct region_listing listing;
+    struct mcomp_error ignored;
+    const struct region_listing_query query = {.node = node, .cached = true};
+    enum mcomp_status status = region_listing_fetch(state->grid, &query, &listing, cli_timeout_ms(state->cli), &ignored);
+    bool is_absent = status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED;
+    region_listing_free(&listing);
+    return is_absent;
+}
+
+/** Explains what becomes of the names on the other nodes if users have rights by name. */
+static void explain_name_tables(const struct grid_state *state)
+{
+    uint32_t missing = 0;
+    printf("Another node's regions keep their names if it can report\nthem. It forgets them when it restarts, so do not restart any node first.\n");
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->nodes[i].health == NODE_UNREACHABLE)
+            printf("warning: node %" PRIu32 " cannot report its regions, because it does not answer\n", i);
+        else if (state->nodes[i].health == NODE_SERVING && lacks_name_table(state, i))
+            printf("warning: node %" PRIu32 " cannot report its regions, probably because it has restarted or been taken over since the loss\n", i);
+        else
+            continue;
+        missing++;
+    }
+    if (!missing)
+        return;
+    printf("After 'empty', the regions of such a node lose their names, and programs no longer find their data.\n"
+           "At most the structures that have migrated keep their names, as suspect regions.\n");
+    if (state->snapshot_node < state->count)
+        printf("After 'snapshot', the regions that are in the snapshot keep theirs too, as suspect regions.\n");
+    printf("The data itself stays: see 'Suspect regions' and 'Data without a name' in docs/run/recovery.md.\n");
+}
+
 static void explain_names(const struct grid_state *state)
 {
-    if (state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST && state->serving)
-        printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
-               "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n"
-               "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n"
-               "If users have rights by name, the other nodes keep all their regions: do not restart them first.\n",
-               mcomp_nodes(state->grid) - 1,
-               state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
+    const uint32_t directory_node = mcomp_nodes(state->grid) - 1;
+    if (state->nodes[directory_node].health != NODE_LOST || !state->serving)
+        return;
+    enum file_patterns patterns = file_patterns_check(state->cli);
+    printf("\nThe names of all regions and locks were on node %" PRIu32 ". ", directory_node);
+    if (patterns == FILE_PATTERNS_PRESENT) {
+        explain_name_tables(state);
+        return;
+    }
+    printf("%sfter 'empty', there are none. On the other\n"
+           "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n"
+           "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n",
+           state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
+    if (patterns == FILE_PATTERNS_UNKNOWN)
+        printf("This does not apply if users have rights by name: run this command with the servers' mcomp.cfg to see what does.\n");
 }
 
 static json_t *state_json(const struct grid_state *state)

@@ -11,6 +11,7 @@
 #include "cli/interrupt.h"
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
+#include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_argument.h"
@@ -231,18 +232,30 @@ static enum cli_exit run_whole(const struct cli *cli, const struct restore_setti
     return code;
 }
 
-static enum cli_exit run_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid,
+                                            const struct quota_report *users)
 {
-    const struct snapshot_part wanted = {.location = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true};
+    const struct snapshot_part wanted = {.location = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true,
+                                         .with_directory = users->count > 0};
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
     if (code != CLI_DONE)
         return code;
-    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes};
+    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
     code = restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);
+    return code;
+}
+
+static enum cli_exit run_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+{
+    struct quota_report users = {0};
+    enum cli_exit code = settings->at.region ? CLI_DONE : restore_owners_fetch(cli, grid, &users);
+    if (code == CLI_DONE)
+        code = fetch_and_restore_part(cli, settings, grid, &users);
+    quota_report_free(&users);
     return code;
 }
 

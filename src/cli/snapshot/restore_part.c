@@ -11,6 +11,7 @@
 #include "cli/place.h"
 #include "cli/snapshot/restore_dict.h"
 #include "cli/snapshot/restore_jobs_log.h"
+#include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/snapshot.h"
 #include "client/regions/directory_access.h"
 
@@ -71,7 +72,9 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
         return code;
     if (dropped)
         code = recreate_region(cli, part->grid, info);
-    return code == CLI_DONE ? place_resolve(cli, part->grid, to, &length) : code;
+    if (code == CLI_DONE)
+        code = place_resolve(cli, part->grid, to, &length);
+    return code == CLI_DONE && !info ? restore_owners_check(cli, part, to->address, length) : code;
 }
 
 /* ---- bytes ---- */

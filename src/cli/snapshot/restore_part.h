@@ -6,6 +6,8 @@
 #include "cli/cli.h"
 #include "storage/snapshot/file.h"
 
+struct quota_report;
+
 struct restore_part {
     struct mcomp *grid;             /* Borrowed. */
     struct snapshot_reader *reader; /* Borrowed. */
@@ -14,6 +16,7 @@ struct restore_part {
     struct arg_place location;
     uint64_t length;                /* ARG_ALL means up to the end of the region or grid. */
     bool yes;                       /* Skip the confirmation prompt. */
+    const struct quota_report *users; /* Borrowed. For an address range, the users with patterns (see restore_owners.h). */
 };
 
 /** Restores an address range or a named region, recreating the region if it was dropped, and prints the outcome. Up to max_message bytes

@@ -26,7 +26,7 @@ void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t gri
     ranges->count = 0;
     if (!part->location.region)
         add_range_if_inside(ranges, 0, grid_bytes, part->location.address, part->length);
-    if (ranges->count == 0)
+    if (ranges->count == 0 || part->with_directory)
         snapshot_ranges_add(ranges, initial_bytes > DIRECTORY_BYTES ? initial_bytes - DIRECTORY_BYTES : 0, initial_bytes);
 }
 
@@ -62,8 +62,9 @@ bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapsh
                                          .atomic_bytes = UINT64_MAX, .read = read_directory, .self = &lookup};
     struct region_directory directory;
     struct err ignored;
-    if (part->location.region && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
-        add_regions(part, &directory, &lookup.needed);
+    if ((part->location.region || part->with_directory) && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
+        if (part->location.region)
+            add_regions(part, &directory, &lookup.needed);
         region_directory_free(&directory);
     }
     bool is_missing = !snapshot_ranges_contain_all(ranges, &lookup.needed);

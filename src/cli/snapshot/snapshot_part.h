@@ -11,6 +11,7 @@ struct snapshot_part {
     struct arg_place location;
     uint64_t length;      /* ARG_ALL means up to the end of the region or grid. */
     bool whole_structure; /* For a multi-node dictionary, include the regions of all its parts. */
+    bool with_directory;  /* Include the region directory even for an address range. */
 };
 
 /** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region. The result is never empty.

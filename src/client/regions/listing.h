@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The caller's side of ListRegions, with which a server fetches the directory entries of a node's memory. Needs a node's certificate. */
+/** The caller's side of ListRegions, with which a server fetches the directory entries of a node's memory.
+ *  Needs a node's certificate or, with `cached`, the right to restore. */
 #ifndef CLIENT_REGIONS_LISTING_H
 #define CLIENT_REGIONS_LISTING_H
 

@@ -199,7 +199,9 @@ enum execute_result run_list_regions(const struct executor *executor, const stru
 {
     const struct node *node = executor->node;
     struct err err;
-    if (rights_check_privilege(reply->caller->held_rights, MAY_BE_NODE, "list the regions of a node", &err) != MCOMP_OK)
+    /* An operator needs to know before a recovery whether this node has a table. Users who may restore are trusted with all names. */
+    enum privilege needed = request->full->list_regions->cached ? MAY_RESTORE : MAY_BE_NODE;
+    if (rights_check_privilege(reply->caller->held_rights, needed, "list the regions of a node", &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     reply->position = 0;
     if (request->full->list_regions->cached)

@@ -148,6 +148,9 @@ class DirectoryNode(RecoveryTestCase):
         address = self.reuse_after_snapshot()
         self.forge_dictionary("shop:forged", "dict/pay:planted")
         self.lose(DIRECTORY_NODE)
+        explanation = self.explanation()
+        self.assertIn("regions keep their names if it can report", explanation)
+        self.assertNotRegex(explanation, "there are none|warning: node 0 cannot report its regions, probably")
         self.assertEqual(self.recover(), "")
         regions = self.regions()
         self.assertEqual(set(regions), {"pay:new", "shop:stays", "shop:restored", "shop:forged"})
@@ -169,15 +172,39 @@ class DirectoryNode(RecoveryTestCase):
         page[1024:1280] = entries[start:start + 80] + name.replace(":", ".-").encode().ljust(64, b"\0") + entries[start + 144:start + 256]
         self.grid.mcomp_as("shop", "write", host, stdin=bytes(page))
 
-    def test_without_a_table_the_regions_are_suspect(self):
-        self.open_grid()
-        address = self.reuse_after_snapshot()
+    def lose_directory_and_table(self):
         lose_memory(self.grid, DIRECTORY_NODE)
         self.grid.kill(0)
         self.grid.restart(0)
         self.grid.start(DIRECTORY_NODE)
-        self.grid.start_snapd(DIRECTORY_NODE)
-        self.assertIn("2 regions are suspect", self.recover())
+        if self.grid.snapd:
+            self.grid.start_snapd(DIRECTORY_NODE)
+
+    def explanation(self):
+        """Returns what `mcomp recover` prints before a choice."""
+        return self.grid.mcomp("recover", check=False).stdout.decode()
+
+    def test_empty_without_a_table_warns_before_and_after(self):
+        self.open_grid(snapd=False)
+        address = self.create("pay:plain", 64 * KIB)
+        self.grid.mcomp_as("shop", "region", "create", "dict/shop:cart", "1MiB", "--node", 0, "--align", 64 * KIB)
+        self.grid.mcomp_as("shop", "dict", "put", "shop:cart", "apples", "3")
+        self.grid.mcomp_as("shop", "region", "grow", "dict/shop:cart", "2MiB")  # writes the entry copy
+        self.lose_directory_and_table()
+        self.assertRegex(self.explanation(), "warning: node 0 cannot report its regions.*\nAfter 'empty', the regions of such a node lose their names")
+        self.assertRegex(self.recover("empty"), "node 0 could not report its regions.*lost their names.*1 region is suspect")
+        self.assertEqual({name: region["suspect"] for name, region in self.regions().items()}, {"dict/shop:cart": True})
+        self.grid.mcomp("region", "trust", "dict/shop:cart")
+        self.assertEqual(self.grid.mcomp_as("shop", "dict", "get", "shop:cart", "apples").stdout.strip(), b"3")
+        self.assertEqual(self.grid.mcomp("read", address, 64 * KIB).stdout, self.marked("pay:plain", 64 * KIB))
+        with self.grid.connect_as("root", DIRECTORY_NODE) as node:  # an operator may ask only for a node's own table
+            self.assertEqual(node.call("list_regions")["status"], "PERMISSION_DENIED")
+
+    def test_without_a_table_the_regions_are_suspect(self):
+        self.open_grid()
+        address = self.reuse_after_snapshot()
+        self.lose_directory_and_table()
+        self.assertRegex(self.recover(), "node 0 could not report its regions.*2 regions are suspect")
         self.assertEqual({name: region["suspect"] for name, region in self.regions().items()}, {"shop:old": True, "shop:stays": True, "shop:restored": False})
         self.assertIn("mcomp region trust NAME", self.grid.mcomp("region", "list").stderr.decode())
         self.assertIn("mcomp region trust shop:old", self.assert_denied("shop", "read", "shop:old", 8))
@@ -227,6 +254,31 @@ class RestoreByName(RecoveryTestCase):
         self.grid.mcomp_as("app", "snapshot", "restore", "--yes", "newest", "dict/cart")
         self.assertEqual(self.grid.mcomp_as("app", "dict", "add", "cart", "pears", 2).stdout.strip(), b"2")
         self.assertEqual(self.grid.mcomp_as("app", "dict", "get", "cart", "apples").stdout.strip(), b"3")
+
+
+class RestoreByAddress(RecoveryTestCase):
+    def assert_refused(self, address, length, reason):
+        self.assertIn(reason, self.assert_denied("root", "snapshot", "restore", "--yes", "newest", address, length))
+
+    def test_range_is_refused_where_the_owner_has_changed(self):
+        self.open_grid()
+        grown, reused, stays, freed = (self.create(name, 64 * KIB) for name in ("shop:grows", "pay:old", "pay:stays", "pay:freed"))
+        self.snapshot()
+        self.drop("pay:old")
+        self.grid.mcomp_as("shop", "region", "grow", "shop:grows", 96 * KIB)
+        self.assertEqual((grown + 64 * KIB, self.create("shop:new", 32 * KIB)), (reused, reused + 32 * KIB), "the memory is not reused")
+        self.drop("pay:freed")
+        self.assert_refused(reused + 32 * KIB, 8, "overlaps region shop:new, which did not have those bytes")
+        self.assert_refused(grown, 64 * KIB + 1, "overlaps region shop:grows, which did not have those bytes")
+        self.assert_refused(freed, 8, "overlaps region pay:freed, which no longer has those bytes")
+        self.assert_refused(2 * K - 8 * KIB, 4 * KIB, "includes the region directory")
+        self.assertEqual(self.grid.mcomp("read", 0, K).stdout.count(MARKERS["pay"]), 64 * KIB // 8, "a refused restore has written")
+
+        for name, address in (("pay:stays", stays), ("shop:grows", grown)):
+            self.grid.mcomp("write", address, "--text", "a mistake")
+            self.grid.mcomp("snapshot", "restore", "--yes", "newest", address, 64 * KIB)
+            self.assertEqual(self.read(name)[:64 * KIB], self.marked(name, 64 * KIB))
+        self.grid.mcomp("snapshot", "restore", "--yes", "newest", K // 2, 64 * KIB)
 
 
 if __name__ == "__main__":

@@ -90,7 +90,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
     "check_name": ({"name": "x"}, READERS | {"clerk"}),
     "quotas": ({"user": "eve"}, MONITORS),
-    "list_regions": ({"cached": True}, NODES),
+    "list_regions": ({"cached": True}, RESTORERS),
     "restore_lost": ({"restore_id": 1}, RESTORERS),
     "restore_data": ({"restore_id": 1, "zeros": 4096}, RESTORERS),
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
