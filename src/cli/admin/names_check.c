@@ -175,7 +175,8 @@ bool names_check(struct findings *findings, struct mcomp *grid, const struct nam
     if (status != MCOMP_OK)
         report(findings, GRADE_HINT, "quotas", "not checked: %s", error.text);
     else if (!survey->is_directory_up && survey->file_has_patterns)
-        report(findings, GRADE_HINT, "quotas", "not checked, because node %" PRIu32 " has the region directory, and does not serve it", mcomp_nodes(grid) - 1);
+        report(findings, GRADE_HINT, "quotas", "not checked, because node %" PRIu32 " has the region directory, and does not serve it. Until it does, users "
+               "with names cannot open or create anything, and their requests wait on any node that restarts meanwhile", mcomp_nodes(grid) - 1);
     if (survey->file_has_patterns || quotas.count > 0)
         check_servers(findings, survey);
     check_quotas(findings, &quotas);

@@ -80,10 +80,15 @@ static void choose_refusal(const struct executor *executor, const struct name_ri
     }
 }
 
-static enum name_verdict wait_for_fetch(const struct node *node, struct reply *reply)
+/** Requests a fetch, and lets the request wait for it. A node that is cut off from the directory refuses at once instead: its fetches take seconds to fail, so
+ *  clients would time out without learning the cause. They retry after UNAVAILABLE. */
+static enum name_verdict wait_for_fetch(const struct node *node, struct reply *reply, struct err *err)
 {
+    uint64_t fetch = name_fetcher_request(node->names, NAME_FETCH_FOR_ACCESS);
+    if (name_fetcher_check_cut_off(node->names, err) != MCOMP_OK)
+        return NAME_REFUSED;
     reply->wait.kind = WAIT_NAMES;
-    reply->wait.fetch = name_fetcher_request(node->names, NAME_FETCH_FOR_ACCESS);
+    reply->wait.fetch = fetch;
     return NAME_MUST_WAIT;
 }
 
@@ -107,7 +112,7 @@ static enum name_verdict check_open_part_writes(struct name_rights *check, const
     if (may_write || !check->is_denied || is_read_only(check))
         return NAME_ALLOWED;
     if (!reply->caller->awaited_fetch)
-        return wait_for_fetch(check->node, reply);
+        return wait_for_fetch(check->node, reply, err);
     return name_fetcher_get_result(check->node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_ACCESS, err) == MCOMP_OK ? NAME_ALLOWED : NAME_REFUSED;
 }
 
@@ -123,7 +128,7 @@ enum name_verdict name_check_request(const struct executor *executor, const stru
     if (!check.is_denied)
         return NAME_REFUSED;
     if (!is_read_only(&check) && !caller->awaited_fetch)
-        return wait_for_fetch(node, reply);
+        return wait_for_fetch(node, reply, err);
     if (is_read_only(&check) || check_table_is_current(&check, caller->awaited_fetch, err) == MCOMP_OK)
         choose_refusal(executor, &check, request, err);
     bool is_transaction = server_operations[request->op].flags & OP_CLIENT;

@@ -42,6 +42,7 @@ struct name_fetcher {
     struct name_table *table; /* owned; only the thread replaces it */
     bool is_discarded;        /* `table` is from before a restore */
     bool is_active;           /* a table exists or is being fetched */
+    bool is_unreachable;      /* the last fetch found the directory's node unavailable */
     uint64_t memory_id;
     uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
     uint64_t succeeded;       /* the last fetch that got the current entries */
@@ -208,6 +209,7 @@ static void run_fetch(struct name_fetcher *fetcher)
         return;
     record_result_locked(fetcher, status, &error);
     fetcher->is_active = is_needed;
+    fetcher->is_unreachable = status == MCOMP_UNAVAILABLE;
     fetcher->succeeded = status == MCOMP_OK ? number : fetcher->succeeded;
     fetcher->revoked = status == MCOMP_OK || suspends ? number : fetcher->revoked;
     if ((status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED) && fetcher->requested > number) /* do not make them wait as long again */
@@ -285,6 +287,12 @@ bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetc
     return atomic_load(&fetcher->finished) >= fetch;
 }
 
+static enum mcomp_status describe_failure_locked(const struct name_fetcher *fetcher, struct err *err)
+{
+    return err_set(err, MCOMP_UNAVAILABLE, "rights by name cannot be checked until node %" PRIu32 ", which holds the region directory, serves again: %s",
+                   fetcher->options.node->config->nodes - 1, fetcher->reason);
+}
+
 enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err)
 {
     LOCK_GUARD(&fetcher->lock);
@@ -292,8 +300,13 @@ enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t
         return MCOMP_OK;
     if (atomic_load(&fetcher->stopping))
         return err_set(err, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
-    return err_set(err, MCOMP_UNAVAILABLE, "rights by name cannot be checked until node %" PRIu32 ", which holds the region directory, serves again: %s",
-                   fetcher->options.node->config->nodes - 1, fetcher->reason);
+    return describe_failure_locked(fetcher, err);
+}
+
+enum mcomp_status name_fetcher_check_cut_off(struct name_fetcher *fetcher, struct err *err)
+{
+    LOCK_GUARD(&fetcher->lock);
+    return fetcher->is_unreachable && !fetcher->table ? describe_failure_locked(fetcher, err) : MCOMP_OK;
 }
 
 void name_fetcher_discard(struct name_fetcher *fetcher)
@@ -303,6 +316,7 @@ void name_fetcher_discard(struct name_fetcher *fetcher)
     LOCK_GUARD(&fetcher->lock);
     atomic_store(&fetcher->published, NULL);
     fetcher->is_discarded = true;
+    fetcher->is_unreachable = false;
     fetcher->memory_id++;
     fetcher->requested = fetcher->started + 1;
     pthread_cond_signal(&fetcher->changed);

@@ -50,6 +50,9 @@ bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetc
 /** Returns OK if a finished fetch, or a later one, has served its purpose. Errors: UNAVAILABLE. */
 MUST_CHECK enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err);
 
+/** Fails with UNAVAILABLE if the node has no table, and the last fetch could not reach the directory's node. Otherwise leaves *err unchanged. */
+MUST_CHECK enum mcomp_status name_fetcher_check_cut_off(struct name_fetcher *fetcher, struct err *err);
+
 /** Discards the table and the fetch in flight. Call it after a restore, while the restore gate is still closed. */
 void name_fetcher_discard(struct name_fetcher *fetcher);
 

@@ -151,6 +151,22 @@ class Names(ClientCase):
         for command in (("region", "create", "small:b", "48KiB"), ("region", "grow", "small:a", "128KiB"), ("dict", "put", "small:d", "k", "v")):
             self.assertRegex(self.error_of("small", "--timeout", 0, *command), "quota")
 
+    def test_a_node_without_a_table_gives_the_cause_at_once(self) -> None:
+        self.grid.kill(1)
+        self.grid.kill(0)
+        self.grid.restart(0)
+        shop = self.enterContext(self.grid.connect_as("shop"))
+
+        def refusal_without_waiting() -> str:
+            read = shop.send("read", address=0, length=8)
+            shop.send("status")  # overtakes a read that waits for a fetch
+            first, _ = shop.receive(), shop.receive()
+            return first["message"] if first["id"] == read else ""
+        self.assertIn("node 1, which holds the region directory", wait_until(refusal_without_waiting, what="the first fetch to fail"))
+        self.grid.restart(1)
+        self.run_as("shop", "region", "create", "shop:new", 64, "--node", 0)
+        self.run_as("shop", "write", "shop:new", "--text", "back")
+
     def test_both_spellings_of_a_colon_name_the_same_data(self) -> None:
         self.run_as("shop", "dict", "put", "shop.-a:b", "k", "v")
         self.assertEqual(self.run_as("shop", "dict", "get", "shop:a.-b", "k"), "v")

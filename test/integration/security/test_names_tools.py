@@ -121,7 +121,8 @@ class Operators(Tools):
         self.assertRegex(done.stdout, "BAD +configuration +node 1 .* different rights .* SIGHUP")
 
         self.grid.kill(1)
-        self.assertEqual([state for state, _ in self.findings("root", "quotas", "--timeout", "1s")], ["hint"])
+        (state, text), = self.findings("root", "quotas", "--timeout", "1s")
+        self.assertTrue(state == "hint" and "users with names cannot open or create anything" in text, text)
 
     def test_doctor_warns_of_a_full_directory_without_users(self):
         grid = self.enterContext(Grid(segment_size="64KiB", tls=False))  # 16 entries
