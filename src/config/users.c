@@ -26,7 +26,7 @@ static void add_user(struct users *users, const struct reading *reading, uint32_
     char quoted[TEXT_QUOTE_BYTES];
     const char *problem = section->title ? users_check_name(section->title) : NULL;
     if (!section->title) {
-        problems_add(problems, section->line, "a section user needs the user's name: write user \"ana\" { read = \"all\" }");
+        problems_add(problems, section->line, "a section user needs the user's name: write user \"shop\" { names = \"shop:*\"  quota = \"1GiB\" }");
     } else if (problem) {
         problems_add(problems, section->line, "user %s is not a valid user name: %s, such as \"ana\"", text_quote(section->title, quoted), problem);
     } else {

@@ -38,7 +38,13 @@ static enum mcomp_status clear_flags(const struct region_call *call, struct regi
         entry->is_suspect = entry->is_protected = false; /* encoding protects it again if it has a hash range or is extended */
         changed[result->count++] = entry;
     }
-    return result->count ? region_store_entries(call, directory, changed, result->count, &result->raced) : MCOMP_OK;
+    enum mcomp_status status = result->count ? region_store_entries(call, directory, changed, result->count, &result->raced) : MCOMP_OK;
+    if (status != MCOMP_PERMISSION_DENIED)
+        return status;
+    /* The node's message is meant for old clients that create regions, and advises an upgrade. */
+    (void)err_set(&err, status, "this user may not trust a suspect region: ask an administrator to check its data, and to run 'mcomp region trust %s'",
+                  result->name);
+    return region_set_error(call, &err);
 }
 
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)

@@ -101,6 +101,13 @@ static void format_node_list(const struct region_summary *summary, char *text, s
     }
 }
 
+/** Like quota_get_access(), but returns "none" for a matching region that is suspect, since patterns give no access to it. */
+static const char *get_access(const struct user_quota *quota, const struct mcomp_region_info *info, const struct structure *structure)
+{
+    const char *access = quota_get_access(quota, info->name);
+    return access && structure->is_suspect ? "none" : access;
+}
+
 static bool fill_row(struct table *table, const struct region_summary *summary, const struct user_quota *quota)
 {
     const struct mcomp_region_info *info = &summary->info;
@@ -116,7 +123,7 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, summary->structure.is_suspect ? "SUSPECT" : holds);
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
     if (quota) {
-        const char *access = quota_get_access(quota, info->name);
+        const char *access = get_access(quota, info, &summary->structure);
         snprintf(row[COLUMN_ACCESS].text, TABLE_CELL_BYTES, "%s", access ? access : "not by name");
     }
     return true;
@@ -145,7 +152,7 @@ static json_t *list_json(const struct mcomp_region_info *list, const struct stru
     for (size_t i = 0; i < count; i++) {
         json_t *region = region_json(&list[i], &structures[i], segment_size);
         if (quota)
-            json_object_set_new(region, "access", json_pack("s?", quota_get_access(quota, list[i].name)));
+            json_object_set_new(region, "access", json_pack("s?", get_access(quota, &list[i], &structures[i])));
         json_array_append_new(array, region);
     }
     return quota ? json_pack("{s:o, s:o}", "regions", array, "quota", quota_json(quota)) : json_pack("{s:o}", "regions", array);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/daemon/rights.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -101,8 +102,8 @@ static const struct config_user *find_user(const struct identity *identity, stru
 {
     const struct config_user *user = config_user_find(rules.config, identity->name);
     if (!user) {
-        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { read = \"all\" }  or the like to %s, and send the servers SIGHUP",
-                identity->name, identity->name, config_file_name());
+        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  or the like to %s, and send "
+                "the servers SIGHUP", identity->name, identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app", config_file_name());
         return NULL;
     }
     if (user->serial[0] && strcmp(user->serial, identity->serial) != 0) {
@@ -141,11 +142,12 @@ static bool grant_role_rights(struct rights *rights)
 static enum mcomp_status compute_rights(struct rights **out, const struct identity *identity, const struct identity *via, struct err *err)
 {
     const struct config_user *user = NULL;
-    struct rights *rights = calloc(1, sizeof(struct counted_rights));
+    struct counted_rights *counted = calloc(1, sizeof *counted);
+    struct rights *rights = counted ? &counted->rights : NULL;
     enum mcomp_status code = rights ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     pthread_mutex_lock(&rules.lock);
     if (rights) {
-        ((struct counted_rights *)rights)->references = 1;
+        counted->references = 1;
         rights->config = acquire_config_locked();
         code = identity_check_revoked(identity, rules.config->security.revoked, err);
     }

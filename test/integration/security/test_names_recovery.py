@@ -209,7 +209,8 @@ class DirectoryNode(RecoveryTestCase):
         self.assertIn("mcomp region trust NAME", self.grid.mcomp("region", "list").stderr.decode())
         self.assertIn("mcomp region trust shop:old", self.assert_denied("shop", "read", "shop:old", 8))
         self.assert_denied("shop", "read", address, 8)
-        self.assert_denied("shop", "region", "trust", "shop:old")
+        self.assertIn("ask an administrator", self.assert_denied("shop", "region", "trust", "shop:old"))
+        self.assertRegex(self.grid.mcomp_as("shop", "region", "list").stdout.decode(), r"(?m)^shop:old .* SUSPECT .* none$")
         self.assert_denied("shop", "region", "drop", "shop:old")
         self.assertEqual(self.read("shop:restored"), self.marked("shop:restored", 64 * KIB))
 

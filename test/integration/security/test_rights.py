@@ -423,7 +423,7 @@ class Rights(unittest.TestCase):
             self.assertEqual(done.stdout, b"")
             done = self.mcomp("eve", *arguments)
             self.assertNotEqual(done.returncode, 0)
-            self.assertIn(b'user "eve" has no rights', done.stdout + done.stderr)
+            self.assertIn(b'user "eve" has no rights: add  user "eve" { names = "eve:*"  quota = ', done.stdout + done.stderr)
         with wire.Connection(self.grid.port(), hello=False, tls=False) as plain:
             plain.send("status")
             self.assertEqual([response["status"] for response in plain.until_closed()], ["UNAUTHENTICATED"])
