@@ -9,8 +9,8 @@ from lib.wire import Connection
 class Restorer:
     """A client that sends restore requests one by one, in any order, valid or not."""
 
-    def __init__(self, grid, number, file=0):
-        self.nodes = [Connection(grid.port(node)) for node in range(grid.nodes)]
+    def __init__(self, grid, number, file=0, **options):
+        self.nodes = [Connection(grid.port(node), **options) for node in range(grid.nodes)]
         self.k, self.number, self.file = grid.segment_size, number, file
 
     def __enter__(self):
