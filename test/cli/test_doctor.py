@@ -111,7 +111,7 @@ class Doctor(unittest.TestCase):
     def test_memory_of_an_unreachable_node_is_not_called_intact(self):
         with Grid(nodes=2) as grid:
             grid.kill(1)
-            expected = [("ok", "no node that answers has lost its own")]
+            expected = [("ok", "no node that answers is waiting for a recovery")]
             with_growing_time_outs(lambda time_out: self.assertEqual(self.findings(grid, time_out=time_out)[1].get("memory"), expected))
 
     def test_nothing_is_said_of_what_nobody_has_answered(self):

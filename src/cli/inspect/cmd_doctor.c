@@ -345,7 +345,7 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
                  "and restart its server", i, recovery->state_problem);
     }
     if (known && !troubled)
-        find(doctor, GRADE_OK, "memory", "no node%s has lost its own", known < count ? " that answers" : "");
+        find(doctor, GRADE_OK, "memory", "no node%s is waiting for a recovery", known < count ? " that answers" : "");
 }
 
 /** Nodes that refuse requests because of a restore. */
