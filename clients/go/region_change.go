@@ -109,7 +109,8 @@ func (r *Region) Wait(ctx context.Context, offset uint64, expected []byte) error
 			}
 		}
 		err := r.transact(ctx, "wait", []Item{Compare(offset, expected), Wait(most)})
-		if failedCompares(err) == nil {
+		wasCutShort := isLast && errors.Is(err, Aborted) && !errors.Is(ctx.Err(), context.Canceled) // before the node could compare the bytes
+		if failedCompares(err) == nil && !wasCutShort {
 			return err
 		}
 		if isLast {

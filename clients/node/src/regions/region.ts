@@ -108,8 +108,13 @@ export class Region {
         for (let waitMs = Infinity; waitMs > WAIT_MAX_MS;) {
             const remainingMs = Math.max(1, deadline - now());
             waitMs = remainingMs - (remainingMs < Infinity ? Math.min(remainingMs / 2, WAIT_MARGIN_MS) : 0);
-            if ((await transaction.commit({waitMs, timeoutMs: remainingMs, signal})).committed)
-                return;
+            try {
+                if ((await transaction.commit({waitMs, timeoutMs: remainingMs, signal})).committed)
+                    return;
+            } catch (error) { // ABORTED means that the time ran out before the node could compare the bytes
+                if (!hasStatus(error, "ABORTED"))
+                    throw error;
+            }
         }
         throw fail("DEADLINE_EXCEEDED", `the ${expected.length} bytes from byte ${offset} of region ${this.info.name} on are not the expected ones yet`);
     }
