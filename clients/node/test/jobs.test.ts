@@ -193,7 +193,7 @@ describe("job queues", () => {
         }));
 
     test("get jobs back from process.exit(), unless the program has failed", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails", {leaseMs: DAY}), prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}), job = await mails.take();";
+        const mails = grid.jobs("mails", {leaseMs: DAY}), prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}); globalThis.job = await mails.take();";
         const counts = async (code: string) => {
             await mails.put("x");
             await once(spawnClient(servers.config, prelude + code), "close");
@@ -210,7 +210,8 @@ describe("job queues", () => {
     }));
 
     test("count the attempt of a program that has set a failing exit code", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails"), prelude = "const job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
+        const mails = grid.jobs("mails"); // the job is global, because one that has been garbage collected is not released
+        const prelude = "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
         for (const code of ["", "await grid.close()"]) {
             await mails.put("poison");
             await once(spawnClient(servers.config, prelude + code), "close");
