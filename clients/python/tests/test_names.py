@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rights by name, quotas, and colons in names."""
 import asyncio
+import os
 import struct
 import unittest
 from unittest import mock
@@ -18,6 +19,10 @@ MIB = 1 << 20
 USERS = {"shop": 'names = "shop:*"  read_names = "prices*"  quota = "24MiB"', "viewer": 'read_names = "shop:*"',
          "small": 'names = "small:*"  quota = "64KiB"  max_names = 2'}
 OPTIONS = {"timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
+
+
+def setUpModule():
+    unittest.enterModuleContext(mock.patch.dict(os.environ))  # A grid with TLS puts its administrator's certificate into the environment.
 
 
 class Case(unittest.TestCase):

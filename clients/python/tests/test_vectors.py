@@ -369,7 +369,7 @@ class Exchanges(unittest.TestCase):
 
     def blocking(self, case, path, factor):
         """Make the calls."""
-        with mcomp.Grid(path, max_sessions=1, retry_writes="retry_writes" in case.get("needs", ())) as grid:
+        with mcomp.Grid(path, max_sessions=1, connect_timeout=PATIENCE_S, retry_writes="retry_writes" in case.get("needs", ())) as grid:
             for call in case["calls"]:
                 judge = Judge(self, call)
                 try:
@@ -428,7 +428,7 @@ class Exchanges(unittest.TestCase):
                 judge.error(error)
 
         async def make_all(case, path, factor):
-            async with mcomp.aio.Grid(path, retry_writes="retry_writes" in case.get("needs", ())) as grid:
+            async with mcomp.aio.Grid(path, connect_timeout=PATIENCE_S, retry_writes="retry_writes" in case.get("needs", ())) as grid:
                 for call in case["calls"]:
                     await asyncio.gather(*(make(grid, one, factor) for one in call.get("together", [call])))
         self.play_all(lambda *given: asyncio.run(make_all(*given)), PLAIN | {"pipelining"})
