@@ -215,6 +215,7 @@ func (c *play) play(t *testing.T, player *helper, scale int) (wrong []string) {
 	config, err := ReadConfig(told.Config)
 	if err == nil {
 		config.RetryWrites = strings.Contains(strings.Join(c.Needs, " "), "retry_writes")
+		config.ConnectTimeout = patience
 		g, err = config.Open(ctx)
 	}
 	for _, call := range c.Calls {
