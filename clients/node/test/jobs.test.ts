@@ -193,7 +193,8 @@ describe("job queues", () => {
         }));
 
     test("get jobs back from process.exit(), unless the program has failed", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails", {leaseMs: DAY}), prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}); globalThis.job = await mails.take();";
+        const mails = grid.jobs("mails", {leaseMs: DAY});
+        const prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}); globalThis.job = await mails.take();";
         const counts = async (code: string) => {
             await mails.put("x");
             await once(spawnClient(servers.config, prelude + code), "close");
