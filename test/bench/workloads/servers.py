@@ -1,0 +1,134 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The servers that the workloads run against, each in a plain setup and, except memcached, in a production setup with a second copy, a journal and TLS."""
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import socket
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator
+
+from measure import READY_S, Redis, tool
+from lib.certificates import Authority
+from lib.grid import Grid, Port
+from lib.replicated import HOME, ReplicatedGrid
+from lib.waiting import wait_until
+
+SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
+Result = dict[str, float]
+
+
+@dataclasses.dataclass
+class Server:
+    name: str
+    threads: int
+    driver: str
+    port: int
+    pids: list[int]
+    environment: dict[str, str]
+    events: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # each returns when its background work has ended
+    get_journal_bytes: Callable[[], int] | None = None  # only if checkpoints cannot be requested; the result drops when one completes
+
+    def measure(self, workload: str, connections: int, depth: int, seconds: float, rate: float = 0, event: str = "") -> Result:
+        """Runs load.c, and starts the event when the measurement starts."""
+        command = [tool("workloads/load"), self.driver, self.port, workload, connections, depth, seconds, rate, *self.pids]
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
+        with subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, env={**inherited, **self.environment}) as load:
+            assert load.stdout
+            if load.stdout.readline() and event:
+                self.events[event]()
+            output = load.stdout.read()
+        if load.returncode != 0:
+            raise RuntimeError(f"the workload {workload} failed on {self.name}")
+        return json.loads(output or "{}")
+
+
+class ProductionGrid(ReplicatedGrid):
+    def __init__(self, disk: str, **options: object) -> None:
+        super().__init__(tls=True, **options)
+        self.journal_directory = disk
+
+    def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
+        return super().config_text(name, segment_size, **options) + f'journal = "always"\njournal_directory = "{self.journal_directory}"\n'
+
+
+def get_region(grid: Grid, name: str) -> dict[str, int]:
+    return json.loads(grid.mcomp("region", "show", name, "--json").stdout)
+
+
+def migrate_cache(grid: Grid) -> None:
+    """Makes the cache longer while the memory behind it is taken, so that it must move."""
+    before = get_region(grid, "dict/cache")
+    grid.mcomp("region", "create", "obstacle", 4096, "--at", before["address"] + before["length"], check=False)  # it fails if another region is there
+    grid.mcomp("region", "grow", "dict/cache", before["length"] + (1 << 20))
+    grid.mcomp("region", "drop", "obstacle", check=False)
+    if get_region(grid, "dict/cache")["address"] == before["address"]:
+        raise RuntimeError("the cache has grown without a migration")
+
+
+@contextlib.contextmanager
+def start_mcomp(threads: int, disk: str | None) -> Iterator[Server]:
+    """Starts three nodes. With `disk`, this is the production setup. Each structure is on one node, as the peers have one server."""
+    options = {"nodes": 3, "segment_size": SEGMENT_SIZE, "server": f"io_threads = {threads}", "snapd": True, "migration": "compatible"}
+    with contextlib.ExitStack() as stack:
+        grid = stack.enter_context(ProductionGrid(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options))
+        grid.mcomp("dict", "create", "cache", CACHE_SIZE, "--cache")
+        server = Server("mcomp", threads, "mcomp", 0, [daemon.process.pid for daemon in grid.past],
+                        {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
+                        {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": lambda: migrate_cache(grid)})
+        if disk:
+            server.get_journal_bytes = lambda: grid.status(get_region(grid, "dict/counters")["nodes"][0], HOME)["journal_used"]
+        yield server
+
+
+def run_in_background(redis: Redis, command: str) -> None:
+    if "started" not in redis.say(command):
+        raise RuntimeError(f"{command} did not start")
+    wait_until(lambda: "_in_progress:1" not in redis.say("INFO", "persistence"), READY_S, f"the end of {command}")
+
+
+@contextlib.contextmanager
+def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
+    """Starts Redis or Valkey. With `disk`, it has a replica, both sync each write, and clients wait for both."""
+    with contextlib.ExitStack() as stack:
+        def make_directory() -> str:
+            return stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-", dir=disk))
+
+        certificate = Authority(make_directory(), "bench").node(0) if disk else None
+
+        def start(*options: str) -> Redis:
+            durable = ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
+                       "--tls-replication", "yes"] if disk else []
+            return stack.enter_context(Redis("--dir", make_directory(), "--io-threads", str(threads), *durable, *options, program=program,
+                                             certificate=certificate))
+
+        primary = start()
+        server = Server(name, threads, "redis", primary.port.number, [primary.process.pid], certificate.environment() if certificate else {},
+                        {"snapshot": lambda: run_in_background(primary, "BGSAVE"), "checkpoint": lambda: run_in_background(primary, "BGREWRITEAOF")})
+        if disk:
+            replica = start("--replicaof", "127.0.0.1", str(primary.port.number))
+            wait_until(lambda: "master_link_status:up" in replica.say("INFO", "replication"), READY_S, "the replica")
+            server.pids.append(replica.process.pid)
+            server.driver = "redis-waitaof" if "waitaof" in primary.say("COMMAND", "INFO", "WAITAOF") else "redis-wait"
+        yield server
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextlib.contextmanager
+def start_memcached(program: str, threads: int) -> Iterator[Server]:
+    """Starts memcached. Without a higher -R, it would interrupt each pipeline after 20 requests."""
+    with contextlib.closing(Port()) as port:
+        command = [program, "-l", "127.0.0.1", "-p", str(port.number), "-t", str(threads), "-m", "256", "-R", "1000", "-u", "nobody"]
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
+            try:
+                wait_until(lambda: is_listening(port.number), READY_S, "memcached")
+                yield Server("memcached", threads, "memcached", port.number, [process.pid], {})
+            finally:
+                process.kill()
