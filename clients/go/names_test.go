@@ -71,6 +71,7 @@ func TestRightsByName(t *testing.T) {
 			expectOK(t, errorOf(admin.CreateRegion(ctx, NewRegion{Name: "payroll", Length: 64, OrOpen: true})))
 		}
 	})
+	t.Run("refused dictionaries", func(t *testing.T) { checkRefusedDictionaries(t, admin, shop, viewer) })
 	t.Run("regions", func(t *testing.T) { checkRegionByName(t, shop, viewer) })
 	t.Run("structures", func(t *testing.T) { checkStructuresByName(t, shop, viewer) })
 	t.Run("a quota error is not retried", func(t *testing.T) {
@@ -112,6 +113,18 @@ func TestRightsByName(t *testing.T) {
 			t.Error(refused)
 		}
 	})
+}
+
+func checkRefusedDictionaries(t *testing.T, admin, shop, viewer *Grid) {
+	ctx, value := patient(t), 0
+	expectError(t, shop.Dict("shop:wide", DictNodes(2), DictSize(16<<20)).Put(ctx, "k", 1), ResourceExhausted, "quota")
+	expectError(t, errorOf(shop.Region(ctx, "dict/shop:wide")), NotFound, "no region")
+	expectError(t, errorOf(viewer.Dict("shop:wide").Get(ctx, "k", &value)), PermissionDenied, "must create it first")
+	expectError(t, errorOf(viewer.Dict("prices").Get(ctx, "k", &value)), PermissionDenied, "in names (or in read_names")
+	expectOK(t, errorOf(admin.CreateRegion(ctx, NewRegion{Name: "filler", Length: 16 << 20, OnNode: true})))
+	expectError(t, admin.Dict("wide", DictNodes(2), DictSize(40<<20)).Put(ctx, "k", 1), ResourceExhausted, "is incomplete")
+	expectOK(t, admin.DropRegion(ctx, "dict/wide"))
+	expectOK(t, admin.DropRegion(ctx, "filler"))
 }
 
 func checkRegionByName(t *testing.T, shop, viewer *Grid) {

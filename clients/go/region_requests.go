@@ -121,6 +121,8 @@ func (s *structure) requestPart(ctx context.Context, name string, first *regionE
 	}
 	if first != nil {
 		create.FirstPart = first.key()
+	} else {
+		create.Parts = s.dict.GetParts()
 	}
 	for attempt := 1; ; attempt++ {
 		region, expected, err = s.grid.sendCreate(ctx, create)

@@ -157,6 +157,10 @@ func (o *opener) findRegion(ctx context.Context, number int) (*regionEntry, erro
 		if errors.Is(err, NotFound) || (err == nil && region.entry.hashes.isSet()) { // another client created the region, and it has already changed
 			err = errMoved
 		}
+		var fail *Error
+		if number > 0 && errors.As(err, &fail) && fail.Status == ResourceExhausted { // part 0 stays, since another client may complete and use the dictionary
+			fail.Text += "; the dictionary is incomplete: make room, or drop the region " + o.region
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -142,7 +142,7 @@ SCHEMA = {
     "RegionKey": {1: ("name", "string"), 2: ("id", "uint"), 3: ("created_ns", "uint")},
     "CreateRegion": {1: ("name", "string"), 2: ("length", "uint"), 3: ("alignment", "uint"), 4: ("node_plus_one", "uint"), 5: ("in_place", "bool"),
                      6: ("address", "uint"), 7: ("type", "string"), 8: ("shape", "*uint"), 9: ("created_ns", "uint"), 10: ("structure", "bool"),
-                     11: ("may_start_small", "bool"), 12: ("first_part", "RegionKey")},
+                     11: ("may_start_small", "bool"), 12: ("first_part", "RegionKey"), 13: ("parts", "uint")},
     "CreateRegionResult": {1: ("entry", "bytes"), 2: ("slot", "uint"), 3: ("directory_slots", "uint"), 4: ("expected_bytes", "uint"), 5: ("warning", "string")},
     "GrowRegion": {1: ("region", "RegionKey"), 2: ("length", "uint")},
     "GrowRegionResult": {1: ("warning", "string")},

@@ -37,6 +37,17 @@ async function checkHiddenNames(admin: Grid, shop: Grid): Promise<void> {
     }
 }
 
+async function checkRefusedDictionaries(admin: Grid, shop: Grid, viewer: Grid): Promise<void> {
+    await assertFails(shop.dict("shop:wide", {nodes: 2, size: 16 * MIB}).get("k"), "RESOURCE_EXHAUSTED", /quota/);
+    assert.deepEqual(await shop.regions(), []);
+    await assertFails(viewer.dict("shop:wide").get("k"), "PERMISSION_DENIED", /must create it first/);
+    await assertFails(viewer.dict("prices").get("k"), "PERMISSION_DENIED", /in names \(or in read_names/);
+    await admin.createRegion("filler", {length: 16 * MIB, node: 0});
+    await assertFails(admin.dict("wide", {nodes: 2, size: 40 * MIB}).get("k"), "RESOURCE_EXHAUSTED", /is incomplete.*dict\/wide/);
+    await admin.dropRegion("dict/wide");
+    await admin.dropRegion("filler");
+}
+
 async function checkRegions(shop: Grid, viewer: Grid): Promise<void> {
     const spec = {type: "<u8", shape: [4], orOpen: true}, prices = await shop.createRegion("shop.-prices", spec);
     await shop.transaction().fence(prices).write(prices.address(), Buffer.from([7])).commitOrThrow();
@@ -103,6 +114,7 @@ test("rights by name", (t) => TestGrid.withClient({nodes: 2, segment_size: 32 * 
     const shop = await servers.openAs("shop"), small = await servers.openAs("small"), viewer = await servers.openAs("viewer");
     try {
         await t.test("a hidden name is not reported as missing", () => checkHiddenNames(admin, shop));
+        await t.test("refused dictionaries", () => checkRefusedDictionaries(admin, shop, viewer));
         await t.test("regions", () => checkRegions(shop, viewer));
         await t.test("structures", () => checkStructures(shop, viewer));
         await t.test("a quota error is not retried", () => checkQuota(small));

@@ -105,6 +105,22 @@ class Rights(Case):
         small.create_region("small:b", 8)
         self.assertRaisesRegex(mcomp.ResourceExhausted, "user small .*`max_names`", small.lock, "small:c")
 
+    def test_refused_dictionaries(self):
+        root, shop = self.open_as("root"), self.shop
+        self.assertRaisesRegex(mcomp.ResourceExhausted, "`quota`", shop.dict("shop:wide", nodes=2, size=32 * MIB).get, "key")
+        self.assertEqual(shop.regions(), [])
+        self.assertRaisesRegex(mcomp.PermissionDenied, "must create it first", shop.dict("prices").get, "key")
+        self.assertRaisesRegex(mcomp.PermissionDenied, r"in names \(or in read_names", shop.dict("payroll").get, "key")
+        root.create_region("filler", 16 * MIB, node=0)
+        self.assertRaisesRegex(mcomp.ResourceExhausted, "is incomplete.*dict/wide", root.dict("wide", nodes=2, size=40 * MIB).get, "key")
+
+    def test_a_region_whose_pattern_was_removed_is_not_reported_as_dropped(self):
+        self.shop.create_region("shop:g", 64)
+        region = self.shop.region("shop:g")
+        self.real.set_users({**USERS, "shop": 'names = "other:*"  quota = "1MiB"'})
+        for call in (lambda: region.read(0, 1), lambda: region.write(0, b"x"), lambda: region.fetch_add(0, 1)):
+            self.assertRaisesRegex(mcomp.PermissionDenied, "names", call)
+
     def test_asyncio(self):
         async def main():
             with self.real.acting_as("shop"):

@@ -21,6 +21,7 @@ struct region_part_spec {
     uint64_t bytes;                        /* 0 for the default */
     bool may_start_small;                  /* the structure can grow by migration */
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
+    uint32_t parts;                        /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };
 
 /** Creates the region of a part, on a node that the server chooses. Sets *expected_bytes as OpenPart needs it.

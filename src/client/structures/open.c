@@ -129,14 +129,18 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
                                        struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
 {
     const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
-    const struct region_part_spec spec = {
-        .name = name, .bytes = requested_part_bytes(dict), .may_start_small = may_start_small(dict), .first = first ? &first->region : NULL};
+    const struct region_part_spec spec = {.name = name, .bytes = requested_part_bytes(dict), .may_start_small = may_start_small(dict),
+                                          .first = first ? &first->region : NULL, .parts = first ? 0 : dict->nodes};
     struct region_entry entry;
     enum mcomp_status status = region_remote_create_part(&call, &spec, &entry, &part->expected_bytes);
     if (status == MCOMP_OK)
         return region_new_handle(&call, &entry, region);
     if (status == MCOMP_UNIMPLEMENTED)
         status = place_region(dict, name, first, part, region, deadline_ns, error);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && first) { /* part 0 stays, since another client may complete and use the dictionary */
+        size_t length = strlen(error->text);
+        snprintf(error->text + length, sizeof error->text - length, "; the dictionary is incomplete: make room, or drop the region %s", dict->region);
+    }
     return status == MCOMP_ALREADY_EXISTS ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error) : status;
 }
 

@@ -519,7 +519,12 @@ enum mcomp_status rights_deny_name(const struct rights *rights, bool write, cons
     name[length] = 0;
     const char *pattern = patterns_strip_prefix(name);
     err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s %s", identity_text(&rights->identity, identity), action, name);
-    if (pattern)
+    bool creates = strcmp(action, "create") == 0; /* clients also create on a first read, so the user may not need to write at all */
+    if (creates && rights_match_name(rights, false, region_name))
+        err_append(err, ": `read_names` lets this user only read it. If it does not exist yet, its owner or an administrator must create it first");
+    else if (creates && pattern)
+        add_remedy(rights, err, "\"%s\" in names (or in read_names, to only read it)", pattern);
+    else if (pattern)
         add_remedy(rights, err, write ? "\"%s\" in names" : "\"%s\" in names or read_names", pattern);
     else
         err_append(err, ": it belongs to the servers");

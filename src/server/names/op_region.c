@@ -28,6 +28,8 @@ static enum mcomp_status check_structure(const struct region_request *request, s
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the name of a structure, which starts with dict/, dict-K/, jobs/ or log/", request->key.name);
     if (request->is_structure && (request->alignment || request->node_plus_one || request->in_place || request->type[0]))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the node places a structure: leave out alignment, node_plus_one, in_place and type");
+    if (request->parts > REGION_DICT_PARTS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "parts is %" PRIu32 ": a dictionary has at most %u", request->parts, REGION_DICT_PARTS_MAX);
     return MCOMP_OK;
 }
 
@@ -36,7 +38,7 @@ static enum mcomp_status parse_create(struct region_request *request, const Mcom
     *request = (struct region_request){.op = WIRE_OP_CREATE_REGION, .key.created_ns = message->created_ns, .length = message->length,
                                        .alignment = message->alignment, .address = message->in_place ? message->address : 0,
                                        .node_plus_one = message->node_plus_one, .in_place = message->in_place, .is_structure = message->structure,
-                                       .may_start_small = message->may_start_small};
+                                       .may_start_small = message->may_start_small, .parts = message->parts};
     if (region_parse_name(message->name, request->key.name, err) != MCOMP_OK ||
         (message->first_part && parse_key(&request->first_part, message->first_part, err) != MCOMP_OK))
         return err->code;

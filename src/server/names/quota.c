@@ -13,6 +13,14 @@ uint64_t quota_round_up(uint64_t length)
     return length > PAGE_MASK ? PAGE_MASK : (length + REGION_PAGE_BYTES - 1) & PAGE_MASK;
 }
 
+struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count)
+{
+    struct quota_usage usage = {.names = count};
+    if (__builtin_mul_overflow(quota_round_up(length), count, &usage.bytes))
+        usage.bytes = PAGE_MASK;
+    return usage;
+}
+
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory)
 {
     struct quota_usage usage = {0};
@@ -49,8 +57,8 @@ static enum mcomp_status check_user(const struct config_user *user, const struct
     char used[UNITS_TEXT_BYTES], quota[UNITS_TEXT_BYTES], needed[UNITS_TEXT_BYTES];
     const struct quota_usage usage = quota_get_usage(user, directory);
     if (more.names > 0 && (uint64_t)usage.names + more.names > user->max_names)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32 ": drop something, or raise "
-                       "`max_names` in mcomp.cfg", user->name, usage.names, user->max_names);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32 "%s: drop something, or raise "
+                       "`max_names` in mcomp.cfg", user->name, usage.names, user->max_names, more.names > 1 ? ", but each part needs one" : "");
     if (quota_round_up(more.bytes) > bytes_left(user, usage))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s uses %s of its quota of %s, and needs %s more: drop something, or raise `quota` in mcomp.cfg",
                        user->name, units_format_bytes(usage.bytes, used), units_format_bytes(user->quota, quota),

@@ -17,6 +17,9 @@ struct quota_usage {
 /** Returns how many bytes a region of this length counts as: whole pages. */
 uint64_t quota_round_up(uint64_t length);
 
+/** Returns what `count` regions of this length count as. The bytes saturate instead of overflowing. */
+struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count);
+
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory);
 
 /** Returns how many more bytes regions of this name may take, in whole pages, or UINT64_MAX if no quota limits them. */

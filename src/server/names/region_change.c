@@ -90,7 +90,8 @@ static enum mcomp_status check_progress(void *arg, uint64_t address, uint64_t by
 static enum mcomp_status check_quotas(struct change *change, const struct region_directory *directory, const struct region_entry *old,
                                       const struct region_entry *changed, struct err *err)
 {
-    const struct quota_usage more = {.bytes = quota_round_up(changed->info.bytes) - (old ? quota_round_up(old->info.bytes) : 0), .names = !old};
+    const struct quota_usage more = old ? (struct quota_usage){.bytes = quota_round_up(changed->info.bytes) - quota_round_up(old->info.bytes)}
+                                        : quota_count_new_regions(changed->info.bytes, change->request->parts ? change->request->parts : 1);
     change->shortage = LACKS_QUOTA;
     if (change->grant.rights->user && quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);

@@ -16,7 +16,7 @@ struct region_request {
     uint64_t length;
     /* The rest is as in CreateRegion: */
     uint64_t alignment, address, shape[MCOMP_REGION_DIMENSIONS_MAX];
-    uint32_t node_plus_one, dimensions;
+    uint32_t node_plus_one, dimensions, parts;
     char type[MCOMP_REGION_TYPE_BYTES];
     bool in_place, is_structure, may_start_small;
     struct region_key first_part; /* the name is empty if there is none */

@@ -128,6 +128,9 @@ class Names(GatewayCase):
     def test_quotas(self):
         small = self.connect("small")
         self.assert_refused(Status.RESOURCE_EXHAUSTED, "quota", small.CreateResource, name="small:r", size_bytes=3 * MIB, region=api.RegionOptions())
+        self.assert_refused(Status.RESOURCE_EXHAUSTED, "quota", small.CreateResource, name="small:wide", size_bytes=3 * MIB,
+                            dictionary=api.DictionaryOptions(node_count=2))
+        self.assert_refused(Status.NOT_FOUND, "small:wide", small.DescribeResource, dictionary="small:wide")
         with self.assertRaises(grpc.RpcError) as caught:
             for number in range(1000):
                 small.Put(dictionary="small:d", key=str(number), value=api.Value(data=bytes(8000)))

@@ -139,6 +139,8 @@ class Names(ClientCase):
         self.assertIn("hello", self.run_as("reader", "log", "read", "shop:events"))
         self.assertEqual(self.run_as("reader", "read", "shop:notes", 1, "--raw"), "x")
         self.assertIn("there is no dictionary shop:none", self.error_of("reader", "dict", "get", "shop:none", "k"))
+        self.assertIn("must create it first", self.error_of("reader", "dict", "put", "shop:none", "k", "v"))
+        self.assertIn("in names (or in read_names", self.error_of("reader", "dict", "put", "prices", "k", "v"))
         before = self.regions()
         for command in (("dict", "put", "shop:cart", "k", "v"), ("dict", "put", "shop:new", "k", "v"), ("region", "grow", "shop:notes", 8192),
                         ("region", "drop", "shop:notes"), ("lock", "shop:lock", "--", "true")):
@@ -166,6 +168,19 @@ class Names(ClientCase):
         self.grid.restart(1)
         self.run_as("shop", "region", "create", "shop:new", 64, "--node", 0)
         self.run_as("shop", "write", "shop:new", "--text", "back")
+
+    def test_a_dictionary_beyond_a_quota_leaves_no_part(self) -> None:
+        self.grid.set_users({**USERS, "one": 'names = "one:*"  quota = "all"  max_names = 1'})
+        self.assertIn("needs 32 MiB more", self.error_of("shop", "dict", "create", "shop:wide", "32MiB", "--nodes", "all"))
+        self.assertIn("`max_names`", self.error_of("one", "dict", "create", "one:wide", "--nodes", "all"))
+        self.assertEqual(self.regions(), {})
+        self.run_as("shop", "dict", "create", "shop:wide", "24MiB", "--nodes", "all")
+
+    def test_an_incomplete_dictionary_can_be_completed(self) -> None:
+        self.run_as("root", "region", "create", "filler", "16MiB", "--node", 0)
+        self.assertRegex(self.error_of("root", "dict", "create", "wide", "40MiB", "--nodes", "all"), "is incomplete.*dict/wide")
+        self.run_as("root", "region", "drop", "filler")
+        self.run_as("root", "dict", "put", "wide", "k", "v")
 
     def test_both_spellings_of_a_colon_name_the_same_data(self) -> None:
         self.run_as("shop", "dict", "put", "shop.-a:b", "k", "v")

@@ -280,6 +280,12 @@ class Quotas(SharedGrid):
             self.create("root", name)
         self.expect(self.try_create("small", "small:more"), FULL, "`max_names`")
 
+    def test_all_parts_of_a_dictionary_must_fit(self):
+        self.expect(self.try_create("shop", "dict/shop:d", 3 * MIB, structure=True, parts=3), FULL, "needs 9 MiB more")
+        self.expect(self.try_create("shop", "dict/shop:d", MIB, structure=True, parts=257), "INVALID_ARGUMENT", "at most 256")
+        self.assertNotEqual(self.try_create("shop", "dict/shop:d", 1 << 62, structure=True, parts=4)["status"], "OK")
+        self.assertEqual(self.usage("shop"), (0, 0))
+
     def test_growth_counts_in_whole_pages(self):
         region = self.create("small", "small:x", 1)
         self.expect(self.grow("small", region, 40 * KIB + 1), FULL, "quota")

@@ -73,11 +73,19 @@ export async function createRegion(access: GridAccess, spec: StructureSpec, part
     const name = regionOfPart(spec.region, part);
     validateName(name);
     const fields = {structure: true, length: givenLength(spec) ?? 0n, mayStartSmall: mayStartSmall(spec), createdNs: uniqueCreationTime(),
-        ...parent && {firstPart: keyOfEntry(parent)}};
-    const created = await access.regions(options).requestRegion(name, fields, true).catch((cause: unknown) => {
-        throw parent && hasStatus(cause, "ABORTED") ? new McompError({status: "NOT_FOUND", cause, text: cause.message}) : cause;
-    });
-    return created ?? placeRegion(access, spec, part, parent, options);
+        ...parent ? {firstPart: keyOfEntry(parent)} : {parts: spec.options.dict?.parts ?? 0}};
+    try {
+        const created = await access.regions(options).requestRegion(name, fields, true).catch((cause: unknown) => {
+            throw parent && hasStatus(cause, "ABORTED") ? new McompError({status: "NOT_FOUND", cause, text: cause.message}) : cause;
+        });
+        return created ?? await placeRegion(access, spec, part, parent, options);
+    } catch (cause) {
+        if (!parent || !hasStatus(cause, "RESOURCE_EXHAUSTED"))
+            throw cause;
+        // the first part stays, since another client may complete and use the dictionary
+        throw new McompError({status: "RESOURCE_EXHAUSTED", node: cause.node, cause,
+            text: `${cause.message}; the dictionary is incomplete: make room, or drop the region ${parent.name}`});
+    }
 }
 
 /** Like createRegion(), but the client chooses the place. The name is hashed, as in all clients, to spread structures over the nodes. If that node is full,

@@ -16,6 +16,7 @@ from .._txn.plan import WAIT_MAX_S
 from ..errors import Aborted, CompareFailed, Error, NotFound, Status, TimedOut, make_error
 from . import calls
 from .calls import Call, Items, Swap, move, multi, read, read_and_write, status
+from .region_requests import check_visible
 from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
 
 if TYPE_CHECKING:
@@ -81,6 +82,8 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
             names = [one.name for one in (yield from load(config)).regions()]
         except NotFound:
             names = []
+        if info.name not in names:
+            yield from check_visible(region.grid._options, info.name)  # the directory also hides a region once the user's pattern is removed
         raise NotFound(f"region {info.name} was dropped, or an older snapshot was restored" +
                        ("; there is another region of that name: open it" if info.name in names else ""))
     if entry.info.length < info.length:

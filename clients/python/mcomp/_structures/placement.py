@@ -74,7 +74,7 @@ def create_region(structure: Structure, name: str, number: int = 0, parent: Regi
     """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the value for OpenPart.expected_bytes.
     Raises NotFound if `parent`, the first part, no longer exists."""
     fields = {"name": name, "structure": True, "length": _given_length(structure), "may_start_small": _may_start_small(structure),
-              "first_part": parent and region_requests.region_key(parent)}
+              "first_part": parent and region_requests.region_key(parent), "parts": 0 if parent else structure.nodes}
     try:
         return (yield from region_requests.send_create(structure.grid._options, fields)) or (yield from _place_region(structure, name, number, parent))
     except AlreadyExists:
@@ -83,6 +83,11 @@ def create_region(structure: Structure, name: str, number: int = 0, parent: Regi
         if parent is None:
             raise
         raise NotFound(f"region {parent.name} was dropped") from None
+    except ResourceExhausted as error:
+        if parent is None:
+            raise
+        # the first part stays, since another client may complete and use the dictionary
+        raise ResourceExhausted(f"{error}; the dictionary is incomplete: make room, or drop the region {parent.name}", node=error.node) from None
 
 
 def _place_region(structure: Structure, name: str, number: int, parent: RegionInfo | None) -> Steps[tuple[RegionInfo, int]]:

@@ -93,6 +93,8 @@ static enum mcomp_outcome find_outcome(const struct operation_state *state)
     for (uint32_t i = 0; i < state->error.span_count; i++)
         if (state->error.spans[i].outcome == MCOMP_MAYBE)
             return MCOMP_MAYBE;
+    if (state->create && state->status == MCOMP_RESOURCE_EXHAUSTED) /* at most the first parts of a dictionary remain, and repeating the call completes it */
+        return MCOMP_NOT_DONE;
     enum mcomp_status status = find_region(state, &now, NULL);
     return (status == MCOMP_OK || status == MCOMP_NOT_FOUND) && now.id == state->region.id ? MCOMP_NOT_DONE : MCOMP_MAYBE;
 }

@@ -288,6 +288,7 @@ def region_rows():
     # Only grids with TLS use these requests.
     yield "create_region", {"id": 34, "createRegion": {"name": "matrix", "length": 48, "alignment": 64, "nodePlusOne": 1, "inPlace": True, "address": 4096,
                                                        "type": "<f8", "shape": [2, 3], "createdNs": MAX64}}, None
+    yield "create_region_first_part", {"id": 34, "createRegion": {"name": "dict/shop:cart", "createdNs": 1, "structure": True, "parts": 256}}, None
     yield "create_region_part", {"id": 34, "createRegion": {"name": "dict-1/shop:cart", "createdNs": 1, "structure": True, "mayStartSmall": True,
                                                             "firstPart": key}}, None
     yield "grow_region", {"id": 34, "growRegion": {"region": key, "length": BIG}}, None
