@@ -132,8 +132,8 @@ static enum mcomp_status store_location(const struct ranged_lookup *lookup, uint
 enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     uint32_t stale_count = location_stale_count(&dict->location);
-    struct ranged_lookup lookup = {
-        .dict = dict, .call = {dict->grid, region_io_remaining_ms(deadline_ns), error}, .deadline_ns = deadline_ns, .count = args->count};
+    struct ranged_lookup lookup = {.dict = dict, .call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error},
+                                   .deadline_ns = deadline_ns, .count = args->count};
     struct region_directory directory = {0};
     struct err err;
     enum mcomp_status status = region_load_directory(&lookup.call, &directory);
