@@ -225,7 +225,10 @@ export class SessionPool {
         if (why.status === "RESOURCE_EXHAUSTED" || why.status === "UNAVAILABLE") {
             this.refusal = why;
             this.retryAt = now() + backoff(++this.failures, RETRY_FIRST, RETRY_LAST);
-            callAt(this.retryAt, () => this.serve()).unref();
+            callAt(this.retryAt, () => {
+                this.retryAt = 0; // a timer can fire a millisecond early, and no other would follow
+                this.serve();
+            }).unref();
             return;
         }
         const waiters = [...this.waiters];
