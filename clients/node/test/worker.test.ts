@@ -190,10 +190,12 @@ for (const outage of ["SIGKILL", "SIGSTOP"]) {
                 const mails = grid.jobs("mails", {leaseMs: ${DAY}, onError: (error) => console.log(/could not be \\w+/.exec(error.message)?.[0])});
                 const worker = grid.worker(mails, {graceMs: 1}), stopped = new Promise((resolve) => process.once("SIGTERM", resolve));
                 await Promise.all([mails.put("short"), mails.put("slow")]);
+                const work = setInterval(() => {}, ${DAY}); // Node.js would otherwise exit, since the jobs wait for nothing that it knows
                 await Promise.all([1, 2].map(() => worker.run((value) => {
                     console.log("running");
                     return value === "short" ? stopped : new Promise(() => {});
                 })));
+                clearInterval(work);
                 await grid.close();
             });`], {stdio: ["ignore", "pipe", "inherit"]});
         const lines: string[] = [], exit = once(child, "close");
