@@ -141,9 +141,10 @@ describe("job queues", () => {
                 throw new Error("the program ends");
             });
         const other = await servers.open(), others = other.jobs("mails", {leaseMs: DAY});
-        assert.ok(await others.take({waitMs: PATIENCE}));
+        const held = await take(others);
         const waiting = failure(others.take({waitMs: PATIENCE}));
         await other.close();
+        assert.ok(held.lost.aborted); // this also keeps the job from being garbage collected, after which it would not be released
         assert.equal((await waiting).status, "CANCELLED");
         assert.equal((await failure(others.take())).status, "CANCELLED");
         const program = spawnClient(servers.config,

@@ -44,6 +44,13 @@ export async function until(holds: () => boolean | Promise<boolean>): Promise<vo
         assert.ok(performance.now() < end, `it never came true: ${String(holds)}`);
 }
 
+/** Keeps the client from opening a second connection to node 0, and from replacing the first, as it does if the node stalls for two seconds. */
+export function disableProbe(grid: Grid): void {
+    const conn = grid["context"].conn(0);
+    conn["scout"]?.stop();
+    Object.assign(conn, {scout: undefined});
+}
+
 /** A Python program of the source tree that is told lines, and answers with lines of JSON. */
 export class Program {
     private readonly child: ChildProcess;

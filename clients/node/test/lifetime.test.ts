@@ -10,7 +10,8 @@ import {PATIENCE, SOURCE, TestGrid} from "./lib.js";
 
 /** Runs a program with an open grid in the variable `grid`, and returns its output. */
 async function run(servers: TestGrid, program: string): Promise<string> {
-    const prelude = `const {Grid} = require("mcomp"); Grid.open({config: ${JSON.stringify(servers.config)}}).then(async (grid) => {`;
+    const options = JSON.stringify({config: servers.config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
+    const prelude = `const {Grid} = require("mcomp"); Grid.open(${options}).then(async (grid) => {`;
     const {stdout} = await promisify(execFile)(process.execPath, ["--eval", `${prelude}${program}});`],
         {cwd: resolve(__dirname, "..", ".."), timeout: PATIENCE});
     return stdout.trim();

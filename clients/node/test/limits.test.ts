@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {Grid} from "../src/index.js";
-import {failure, PATIENCE, TestGrid, until} from "./lib.js";
+import {disableProbe, failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20;
 
@@ -19,6 +19,7 @@ describe("limits", () => {
                 transaction.set(one, String(i), Buffer.alloc(MIB));
             return transaction.commit();
         };
+        disableProbe(grid);
         await one.count();
         const {epoch} = conn;
         for (const call of [fill, () => fill(grid.transaction().add(two, "n")), () => one.get(key), () => one.set(key, 1), () => one.delete(key)]) {

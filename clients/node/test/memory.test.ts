@@ -5,7 +5,7 @@ import {randomBytes} from "node:crypto";
 import {createServer, connect, type Server, type Socket} from "node:net";
 import {test} from "node:test";
 import type {Grid, McompError} from "../src/index.js";
-import {failure, TestGrid} from "./lib.js";
+import {disableProbe, failure, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20;
 
@@ -74,6 +74,7 @@ class Gate {
             await new Promise<void>((resolve) => gate.server.listen(0, "127.0.0.1", resolve));
             const {port} = gate.server.address() as {port: number};
             const grid = await servers.open({config: {...direct.config, nodes: [{host: "127.0.0.1", port}]}});
+            disableProbe(grid);
             try {
                 await use(grid, gate, servers);
                 assert.equal((await grid.nodeStatus(0)).connectionsAccepted, 1n);

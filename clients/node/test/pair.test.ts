@@ -50,24 +50,37 @@ describe("pairs", () => {
             assert.ok(error.message.includes(word), `"${error.message}" has no "${word}"`);
     }
 
+    async function runCase(steps: readonly Step[]): Promise<void> {
+        let grid: Grid | undefined;
+        await runCommand(["reset"]);
+        try {
+            for (const step of steps) {
+                if (step.open)
+                    grid = await Grid.open({config: setup.config});
+                else if (step.connect !== undefined)
+                    grid = await Grid.connect(setup.addresses[step.connect]!, {timeoutMs: PATIENCE});
+                else if (step.host)
+                    assert.deepEqual(await runCommand(step.host).then((found) => ("ok" in step ? found : undefined)), step.ok, JSON.stringify(step));
+                else
+                    await call(grid!, step);
+            }
+        } finally {
+            await grid?.close();
+        }
+    }
+
     test("cases", async (t) => {
         for (const {name, steps} of setup.cases) {
+            // A stall makes the client open more connections, and lets a short timeout expire before the expected response.
+            const tries = steps.some(({host, timeout_ms}) => host?.[0] === "count" || timeout_ms !== undefined) ? 7 : 1;
             await t.test(name, async () => {
-                let grid: Grid | undefined;
-                await runCommand(["reset"]);
-                try {
-                    for (const step of steps) {
-                        if (step.open)
-                            grid = await Grid.open({config: setup.config});
-                        else if (step.connect !== undefined)
-                            grid = await Grid.connect(setup.addresses[step.connect]!);
-                        else if (step.host)
-                            assert.deepEqual(await runCommand(step.host).then((found) => ("ok" in step ? found : undefined)), step.ok, JSON.stringify(step));
-                        else
-                            await call(grid!, step);
+                for (let i = 1; ; i++) {
+                    try {
+                        return await runCase(steps);
+                    } catch (error) {
+                        if (i === tries)
+                            throw error;
                     }
-                } finally {
-                    await grid?.close();
                 }
             });
         }

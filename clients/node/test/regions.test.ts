@@ -6,8 +6,8 @@ import {canonicalType, Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_B
     typeBytes} from "../src/regions/directory.js";
 import {crc32} from "../src/base/crc32.js";
 import {findPart, listSplitParts, toggleId} from "../src/structures/parts.js";
-import {Grid, McompError, type Region} from "../src/index.js";
-import {failure, TestGrid, unhex, vectors} from "./lib.js";
+import {type Grid, McompError, type Region} from "../src/index.js";
+import {failure, PATIENCE, TestGrid, unhex, vectors} from "./lib.js";
 
 interface RegionJson { name: string; type: string; address: string; length: string; id: string; alignment: string; created_ns: string; shape: string[];
     in_place: boolean; one_node: boolean }
@@ -144,7 +144,7 @@ describe("regions", () => {
     }));
 
     test("shrink when an older snapshot is restored", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
-        const grid = await Grid.open(servers.config);
+        const grid = await servers.open();
         try {
             await grid.createRegion("jobs", {length: 4096});
             await servers.do("mcomp", "snapshot", "now");
@@ -182,14 +182,14 @@ describe("regions", () => {
     }));
 
     test("cannot modify other regions after being dropped", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
-        const grid = await Grid.open(servers.config), other = await Grid.open(servers.config), length = 1 << 20; // `other` acts as a second client
+        const grid = await servers.open(), other = await servers.open(), length = 1 << 20; // `other` acts as a second client
         const createTagged = async (by: Grid, name: string) => {
             const created = await by.createRegion(name, {length: length + 8192});
             await created.write(0, Buffer.from(name));
             return created;
         };
         const assertDropped = async (region: Region, successor: string) => {
-            const {address} = region.info, watch = region.watch(length, 8);
+            const {address} = region.info, watch = region.watch(length, 8, {timeoutMs: PATIENCE});
             for (const use of [() => region.write(length - 4, Buffer.from("on both nodes")), () => region.read(0, 8), () => watch.next(),
                 () => grid.transaction().fence(region).write(address, Buffer.from("lost")).commit(), () => region.fetchAdd(length, 1),
                 () => region.compareAndSwap(64, 0, 1), () => region.wait(64, Buffer.from("never")),
@@ -205,7 +205,7 @@ describe("regions", () => {
             const prices = await createTagged(other, "prices");
             await servers.do("mcomp", "snapshot", "now");
             await other.dropRegion("prices");
-            const jobs = await createTagged(grid, "jobs"), watch = jobs.watch(0, 8);
+            const jobs = await createTagged(grid, "jobs"), watch = jobs.watch(0, 8, {timeoutMs: PATIENCE});
             assert.equal((await watch.next()).value?.kind, "begin");
             await other.dropRegion("jobs");
             for (let ended = false; !ended;) // the watch may first report the zeroing

@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Grid} from "../src/index.js";
-import {failure, TestGrid} from "./lib.js";
+import {disableProbe, failure, TestGrid} from "./lib.js";
 
 /** Drops the response to the next transaction. Then closes the client's sessions at the node, runs `action`, and cuts the connection, so that the client
  *  resends. */
 function dropResponse(grid: Grid, other: Grid, action: () => Promise<unknown>): Promise<void> {
     const conn = grid["context"].conn(0), take = conn["takeResponse"].bind(conn);
+    disableProbe(grid);
     return new Promise<void>((resolve) => {
         conn["takeResponse"] = (response) => {
             if (response.result.case !== "transaction")

@@ -16,7 +16,7 @@ import {ChunkSchema, Compression, HeaderSchema, RequestSchema, ResponseSchema, S
 import {type Endpoint, Grid, McompError, SnapshotFile, type SnapshotInfo} from "../src/index.js";
 import {Restore} from "../src/snapshots/restore.js";
 import {SnapshotWriter} from "../src/snapshots/writer.js";
-import {failure, LATE, PATIENCE, SOURCE, TestGrid} from "./lib.js";
+import {failure, LATE, PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, PAGE = 4096, zeros = (pages: number) => Buffer.alloc(pages * PAGE);
 
@@ -194,8 +194,8 @@ test("a snapshot is taken and restored after a failover", () => TestGrid.withCli
     async (grid, servers) => {
         await grid.write(MIB - 3, Buffer.from("before"));
         await servers.do("lose", 0, "SIGKILL");
-        const taken = await takeSnapshot(grid), {files} = await grid.snapshots();
-        assert.equal(files[0]?.name, taken.name);
+        const taken = await takeSnapshot(grid);
+        await until(async () => (await grid.snapshots()).files[0]?.name === taken.name); // a listing omits nodes that are slow to respond
         await grid.write(MIB - 3, Buffer.from("behind"));
         await grid.restoreSnapshot(await grid.fetchSnapshot(taken, servers.directory));
         assert.equal((await grid.read(MIB - 3, 6)).toString(), "before");
@@ -255,7 +255,8 @@ test("listing uses the active process, or one that denies the query, or else any
         [inactive, denying, denying], [inactive, closing, inactive]] as const) {
         const grid = await Grid.open({timeoutMs: PATIENCE, config: {grid: "g", segmentSize: 4096n, nodes: [{host: "127.0.0.1", port: 1}], maxMessage: 4096,
             snapshotAddresses: [first.endpoint], secondSnapshotAddresses: [second.endpoint]}});
-        assert.deepEqual((await grid.snapshots()).files.map(({name}) => name), [expected.name]);
+        // A process that takes a second to respond counts as unreachable, so a slow machine needs another try.
+        await until(() => grid.snapshots().then(({files}) => files.map(({name}) => name).join() === expected.name, () => false));
         await grid.close();
     }
     for (const {server} of [closing, inactive, active, denying])

@@ -135,6 +135,8 @@ async function testWatchOnTwoNodes(grid: Grid, servers: TestGrid): Promise<void>
     await grid.write(MIB, Buffer.from("e2"));
     const {before, after, writes} = await next(watch, "bytes", 1);
     assert.deepEqual([String(before), String(after), writes], ["r", "2", 1n]);
+    while (watch.bytes[PAGE + 2] === 0) // node 0 may report its half of the first write later
+        await next(watch, "bytes", 0);
     assert.equal(watch.bytes.toString("latin1", PAGE + 2, PAGE + 6), "ove2");
     watch.close();
     assert.deepEqual(await watch.next(), {done: true, value: undefined});
