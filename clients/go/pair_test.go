@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"strconv"
 	"strings"
@@ -79,6 +80,7 @@ func TestPair(t *testing.T) {
 		Addresses []string
 		Cases     []struct {
 			Name  string
+			Tries int
 			Steps []pairStep
 		}
 	}
@@ -96,39 +98,50 @@ func TestPair(t *testing.T) {
 		}
 		return answer.Ok
 	}
+	try := func(t *testing.T, steps []pairStep) error {
+		host(t, "reset")
+		var g *Grid
+		for _, step := range steps {
+			switch {
+			case step.Open:
+				g = open(t, told.Config)
+				defer g.Close()
+			case step.Connect != nil:
+				var err error
+				if g, err = Connect(patient(t), told.Addresses[*step.Connect]); err != nil {
+					return err
+				}
+				defer g.Close()
+			case step.Host != nil:
+				if found := host(t, step.Host...); step.Ok != nil && !reflect.DeepEqual(found, step.Ok) {
+					return fmt.Errorf("%v: %v, want %v", step.Host, found, step.Ok)
+				}
+			default:
+				ctx := patient(t)
+				if step.TimeoutMs > 0 {
+					limited, cancel := context.WithTimeout(ctx, time.Duration(step.TimeoutMs)*time.Millisecond)
+					defer cancel()
+					ctx = limited
+				}
+				done := step.begin(ctx, g)
+				for _, command := range step.Meanwhile {
+					host(t, command...)
+				}
+				if err := <-done; !step.checkResult(err) {
+					return fmt.Errorf("%+v: %v", step, err)
+				}
+			}
+		}
+		return nil
+	}
 	for _, c := range told.Cases {
 		t.Run(c.Name, func(t *testing.T) {
-			host(t, "reset")
-			var g *Grid
-			for _, step := range c.Steps {
-				switch {
-				case step.Open:
-					g = open(t, told.Config)
-				case step.Connect != nil:
-					var err error
-					if g, err = Connect(patient(t), told.Addresses[*step.Connect]); err != nil {
-						t.Fatal(err)
-					}
-					t.Cleanup(func() { g.Close() })
-				case step.Host != nil:
-					if found := host(t, step.Host...); step.Ok != nil && !reflect.DeepEqual(found, step.Ok) {
-						t.Fatalf("%v: %v, want %v", step.Host, found, step.Ok)
-					}
-				default:
-					ctx := patient(t)
-					if step.TimeoutMs > 0 {
-						limited, cancel := context.WithTimeout(ctx, time.Duration(step.TimeoutMs)*time.Millisecond)
-						defer cancel()
-						ctx = limited
-					}
-					done := step.begin(ctx, g)
-					for _, command := range step.Meanwhile {
-						host(t, command...)
-					}
-					if err := <-done; !step.checkResult(err) {
-						t.Fatalf("%+v: %v", step, err)
-					}
-				}
+			err := try(t, c.Steps)
+			for i := 1; err != nil && i < c.Tries; i++ {
+				err = try(t, c.Steps)
+			}
+			if err != nil {
+				t.Fatal(err)
 			}
 		})
 	}

@@ -19,7 +19,7 @@ Simulates a node with two server processes (copies = 2), and provides failover t
     ["await", P, OP, N]    wait until P has received N requests of type OP ("hello", "status", "execute" ...)
     ["count", P, OP]       RESULT is the number of OP requests that P has received
 
-A case has a "name", a description in "about", and "steps":
+A case has a "name", a description in "about", the number of "tries" of which one must pass, and "steps":
 
     {"open": true}                     create a client, which is closed at the end of the case
     {"connect": P}                     create a client that knows only P's address, from "addresses" in the first line
@@ -99,6 +99,12 @@ CASES = [
      [{"open": True}, add(0), host("kill", 0),
       {"call": "read", "timeout_ms": 1500, "error": ["UNAVAILABLE"], "contains": ["ADDRESS0", "ADDRESS1", "the other process"]}, host("serve", 1), add(1)]),
 ]
+
+
+def describe_case(name, about, steps):
+    """A stall of the machine rightly makes a client open more connections, and lets a short timeout expire. Cases that check these get several tries."""
+    depends_on_time = any("timeout_ms" in step or step.get("host", [""])[0] == "count" for step in steps)
+    return {"name": name, "about": about, "tries": 7 if depends_on_time else 1, "steps": steps}
 
 
 class Node:
@@ -339,7 +345,7 @@ def main():
         config.write(f'grid = "pair"\nsegment_size = {K}\nnodes = 1\ncopies = 2\n'
                      f'node 0 {{ address = "{home}"  second_address = "{second}" }}\n')
         config.flush()
-        print_json({"config": config.name, "addresses": pair.addresses, "cases": [dict(zip(("name", "about", "steps"), case)) for case in json.loads(steps)]})
+        print_json({"config": config.name, "addresses": pair.addresses, "cases": [describe_case(*case) for case in json.loads(steps)]})
         for line in sys.stdin:
             try:
                 print_json({"ok": pair.execute(*json.loads(line))})

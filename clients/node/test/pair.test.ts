@@ -10,7 +10,7 @@ interface Step {
     open?: true; connect?: number; host?: Command; ok?: unknown; call?: "add" | "read" | "write"; before?: string; meanwhile?: Command[];
     timeout_ms?: number; error?: string[]; unknown?: boolean; contains?: string[];
 }
-interface HostSetup { config: string; addresses: string[]; cases: {name: string; steps: Step[]}[] }
+interface HostSetup { config: string; addresses: string[]; cases: {name: string; tries: number; steps: Step[]}[] }
 
 const CALLS = {
     add: async (grid: Grid, timeoutMs: number) => `${await grid.fetchAdd(0, 1, {timeoutMs})}`,
@@ -70,9 +70,7 @@ describe("pairs", () => {
     }
 
     test("cases", async (t) => {
-        for (const {name, steps} of setup.cases) {
-            // A stall makes the client open more connections, and lets a short timeout expire before the expected response.
-            const tries = steps.some(({host, timeout_ms}) => host?.[0] === "count" || timeout_ms !== undefined) ? 7 : 1;
+        for (const {name, tries, steps} of setup.cases) {
             await t.test(name, async () => {
                 for (let i = 1; ; i++) {
                     try {

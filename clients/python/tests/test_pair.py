@@ -2,6 +2,7 @@
 """Failover between the two server processes of a replicated node: runs the cases in test/clients/pair_host.py."""
 import asyncio
 import concurrent.futures
+import contextlib
 import json
 import subprocess
 import sys
@@ -102,6 +103,13 @@ class Pairs(unittest.TestCase):
 
     def run_case(self, case, kind):
         """Runs one case with a client of the given class."""
+        for _ in range(case["tries"] - 1):
+            with contextlib.suppress(AssertionError):
+                self.try_case(case, kind)
+                return
+        self.try_case(case, kind)
+
+    def try_case(self, case, kind):
         client = None
         self.host.send_command(["reset"])
         try:
