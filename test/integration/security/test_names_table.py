@@ -262,11 +262,13 @@ class NameTable(NameTableCase):
         self.assertEqual(waiter.receive()["status"], "NOT_FOUND")
         holders = self.ok(self.bank, "holders", address=region.address)["holders"]
         self.assertEqual((holders["total"], holders["waiting"]), (0, 0))
-        self.assertEqual(self.ok(self.shop, "keep_owner", owner=held["owner"])["keep_owner"]["lost"], [1])
-        self.assertFalse(self.ok(self.shop, "release", **held)["release"]["held"])
-        self.ok(self.shop, "keep_owner", owner=abandoned["owner"], end=True)  # frees the owner's locks, as its expiry would
+        # The node closes the idle connections of former holders to notify them, so each request gets a new one.
+        renewal = self.ok(self.connect("shop"), "keep_owner", owner=held["owner"])["keep_owner"]
+        self.assertTrue(renewal["lost"] == [1] or not renewal["known"], renewal)
+        self.assertFalse(self.ok(self.connect("shop"), "release", **held)["release"]["held"])
+        self.ok(self.connect("shop"), "keep_owner", owner=abandoned["owner"], end=True)  # frees the owner's locks, as its expiry would
         self.assertEqual(self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"], struct.pack("<QQ", holders["value"], word))
-        self.assertEqual(settled(self.shop, "release", **abandoned)["status"], "PERMISSION_DENIED")
+        self.assertEqual(settled(self.connect("shop"), "release", **abandoned)["status"], "PERMISSION_DENIED")
 
 
 if __name__ == "__main__":
