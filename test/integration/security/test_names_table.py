@@ -265,7 +265,8 @@ class NameTable(NameTableCase):
         # The node closes the idle connections of former holders to notify them, so each request gets a new one.
         renewal = self.ok(self.connect("shop"), "keep_owner", owner=held["owner"])["keep_owner"]
         self.assertTrue(renewal["lost"] == [1] or not renewal["known"], renewal)
-        self.assertFalse(self.ok(self.connect("shop"), "release", **held)["release"]["held"])
+        release = settled(self.connect("shop"), "release", **held)  # denied if the node has forgotten the disconnected owner
+        self.assertTrue(release["status"] == "PERMISSION_DENIED" or not release["release"]["held"], release)
         self.ok(self.connect("shop"), "keep_owner", owner=abandoned["owner"], end=True)  # frees the owner's locks, as its expiry would
         self.assertEqual(self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"], struct.pack("<QQ", holders["value"], word))
         self.assertEqual(settled(self.connect("shop"), "release", **abandoned)["status"], "PERMISSION_DENIED")
