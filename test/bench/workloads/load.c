@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: load DRIVER PORT fill|cache|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
+/* usage: load DRIVER PORT fill|cache|puts|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
  *
- * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait, redis-waitaof or memcached.
+ * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached.
  *
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the server does, and latency counts from the
- * time at which a call was due. `fill` stores each key of the cache once.
+ * time at which a call was due. `fill` stores each key of the cache once, and `puts` is the cache without gets.
  *
  * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies, and the CPU time of this program and of the servers. */
 #include "load.h"
@@ -38,7 +38,7 @@ char load_value[VALUE_BYTES_MAX];
 static struct {
     const struct driver *driver;
     enum workload workload;
-    bool is_fill;
+    bool is_fill, has_gets;
     unsigned connections, depth;
     struct pollfd polls[CONNECTIONS_MAX];
     struct caller callers[CONNECTIONS_MAX * DEPTH_MAX];
@@ -108,7 +108,7 @@ static void start_call(struct caller *caller, uint64_t start_ns)
     uint64_t number = load.started++;
     unsigned key = load.is_fill ? (unsigned)number : load.samples[number % SAMPLES];
     if (load.workload == WORKLOAD_CACHE) {
-        caller->kind = load.is_fill || number % (GETS_PER_PUT + 1) == 0 ? CALL_PUT : CALL_GET;
+        caller->kind = load.has_gets && number % (GETS_PER_PUT + 1) != 0 ? CALL_GET : CALL_PUT;
         caller->value_bytes = get_value_bytes(key);
         format_key(caller->key, 'k', key);
     } else if (load.workload == WORKLOAD_COUNTERS) {
@@ -250,18 +250,18 @@ static bool parse_arguments(char *const *argv)
     static const struct {
         const char *name;
         const struct driver *driver;
-    } drivers[] = {{"mcomp", &mcomp_driver}, {"redis", &redis_driver}, {"redis-wait", &redis_wait_driver}, {"redis-waitaof", &redis_waitaof_driver},
-                   {"memcached", &memcached_driver}};
+    } drivers[] = {{"mcomp", &mcomp_driver}, {"redis", &redis_driver}, {"redis-wait", &redis_wait_driver}, {"memcached", &memcached_driver}};
     for (size_t i = 0; i < sizeof drivers / sizeof *drivers; i++) {
         if (strcmp(argv[1], drivers[i].name) == 0)
             load.driver = drivers[i].driver;
     }
     load.is_fill = strcmp(argv[3], "fill") == 0;
+    load.has_gets = strcmp(argv[3], "cache") == 0;
     load.workload = strcmp(argv[3], "jobs") == 0 ? WORKLOAD_JOBS : strcmp(argv[3], "counters") == 0 ? WORKLOAD_COUNTERS : WORKLOAD_CACHE;
     unsigned long connections = strtoul(argv[4], NULL, 10), depth = strtoul(argv[5], NULL, 10);
     load.connections = (unsigned)connections;
     load.depth = (unsigned)depth;
-    return load.driver && (load.workload != WORKLOAD_CACHE || load.is_fill || strcmp(argv[3], "cache") == 0) && connections >= 1 &&
+    return load.driver && (load.workload != WORKLOAD_CACHE || load.is_fill || load.has_gets || strcmp(argv[3], "puts") == 0) && connections >= 1 &&
            connections <= CONNECTIONS_MAX && depth >= 1 && depth <= DEPTH_MAX;
 }
 
@@ -270,7 +270,7 @@ int main(int argc, char **argv)
     int fds[CONNECTIONS_MAX];
     double seconds = argc >= FIXED_ARGUMENTS ? strtod(argv[6], NULL) : 0;
     if (!(seconds > 0 && seconds < 3600) || !parse_arguments(argv)) {
-        fputs("usage: load DRIVER PORT fill|cache|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]\n", stderr);
+        fputs("usage: load DRIVER PORT fill|cache|puts|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]\n", stderr);
         return 2;
     }
     (void)prctl(PR_SET_TIMERSLACK, 1UL); /* the default of 50 us would count as latency */

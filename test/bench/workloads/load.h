@@ -39,9 +39,8 @@ struct driver {
 };
 
 extern const struct driver mcomp_driver;
-extern const struct driver redis_driver;         /* a write completes with its reply */
-extern const struct driver redis_wait_driver;    /* ... when the replica has received it */
-extern const struct driver redis_waitaof_driver; /* ... when both servers have synced it */
+extern const struct driver redis_driver;
+extern const struct driver redis_wait_driver; /* a write completes only when the replica has received it */
 extern const struct driver memcached_driver;
 
 /** The bytes of all values. */

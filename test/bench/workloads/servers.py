@@ -80,7 +80,7 @@ def start_mcomp(threads: int, disk: str | None) -> Iterator[Server]:
                         {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
                         {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": lambda: migrate_cache(grid)})
         if disk:
-            server.get_journal_bytes = lambda: grid.status(get_region(grid, "dict/counters")["nodes"][0], HOME)["journal_used"]
+            server.get_journal_bytes = lambda: grid.status(get_region(grid, "dict/cache")["nodes"][0], HOME)["journal_used"]
         yield server
 
 
@@ -92,7 +92,7 @@ def run_in_background(redis: Redis, command: str) -> None:
 
 @contextlib.contextmanager
 def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
-    """Starts Redis or Valkey. With `disk`, it has a replica, both sync each write, and clients wait for both."""
+    """Starts Redis or Valkey. With `disk`, it has a replica, both sync each write, and clients wait for the replica."""
     with contextlib.ExitStack() as stack:
         def make_directory() -> str:
             return stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-", dir=disk))
@@ -112,7 +112,7 @@ def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iter
             replica = start("--replicaof", "127.0.0.1", str(primary.port.number))
             wait_until(lambda: "master_link_status:up" in replica.say("INFO", "replication"), READY_S, "the replica")
             server.pids.append(replica.process.pid)
-            server.driver = "redis-waitaof" if "waitaof" in primary.say("COMMAND", "INFO", "WAITAOF") else "redis-wait"
+            server.driver = "redis-wait"  # WAITAOF would also wait for the replica's disk, but can take a second for that
         yield server
 
 

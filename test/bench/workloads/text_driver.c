@@ -21,11 +21,11 @@ struct connection {
     SSL *tls;
     char *output, *input; /* owned, BUFFER_BYTES each */
     size_t output_bytes, input_bytes;
-    struct caller *sent[SENT_MAX]; /* a ring of the callers that await replies; NULL stands for the wait command */
+    struct caller *sent[SENT_MAX]; /* a ring of the callers that await replies; NULL stands for WAIT */
     unsigned first_sent, sent_count;
-    struct caller *unconfirmed;    /* callers whose writes have a reply, but complete only with that of the wait command */
-    bool has_new_writes;           /* `output` has writes that no wait command follows yet */
-    bool is_waiting;               /* the wait command is unanswered */
+    struct caller *unconfirmed;    /* callers whose writes have a reply, but complete only with that of WAIT */
+    bool has_new_writes;           /* `output` has writes that no WAIT follows yet */
+    bool is_waiting;               /* WAIT is unanswered */
     size_t sendable_bytes;         /* while it is: the bytes of `output` up to its end */
 };
 
@@ -33,7 +33,7 @@ static struct connection connections[CONNECTIONS_MAX];
 static unsigned connection_count;
 static SSL_CTX *tls_context;
 static bool is_memcached;
-static const char *wait_command; /* follows each batch that has writes; NULL if there is no replica */
+static bool has_replica; /* WAIT follows each batch that has writes */
 static char taken_job[CONNECTIONS_MAX * DEPTH_MAX][KEY_BYTES]; /* by caller: the start of its job, which makes the job unique */
 
 /* ---- connections ---- */
@@ -157,12 +157,12 @@ static void submit(struct caller *caller)
     connection->has_new_writes |= caller->kind != CALL_GET;
 }
 
-/** The server executes nothing behind an unanswered wait command, so later requests stay here, and then share one such command. */
+/** The server executes nothing behind an unanswered WAIT, so later requests stay here, and then share one. */
 static bool flush(unsigned number)
 {
     struct connection *connection = &connections[number];
-    if (wait_command && connection->has_new_writes && !connection->is_waiting) {
-        append_text(connection, wait_command);
+    if (has_replica && connection->has_new_writes && !connection->is_waiting) {
+        append_text(connection, "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
         expect_reply(connection, NULL);
         connection->has_new_writes = false;
         connection->is_waiting = true;
@@ -196,10 +196,6 @@ static const char *parse_reply(const char *at, const char *end, struct reply *re
         return NULL;
     const char *next = line_end + 1;
     *reply = (struct reply){.value = next};
-    if (at[0] == '*') { /* the two counts of WAITAOF */
-        next = parse_reply(next, end, reply);
-        return next ? parse_reply(next, end, reply) : NULL;
-    }
     if ((at[0] == '$' && at[1] != '-') || at[0] == 'V') {
         reply->value_bytes = strtoul(at + (at[0] == '$' ? 1 : strlen("VA ")), NULL, 10);
         return (size_t)(end - next) < reply->value_bytes + 2 ? NULL : next + reply->value_bytes + 2;
@@ -224,7 +220,7 @@ static void handle_reply(struct connection *connection, const struct reply *repl
     }
     if (caller->kind == CALL_TAKE_JOB && reply->value_bytes >= KEY_BYTES)
         memcpy(taken_job[caller->number], reply->value, KEY_BYTES);
-    if (!wait_command || caller->kind == CALL_GET) {
+    if (!has_replica || caller->kind == CALL_GET) {
         load_complete(caller, reply->value_bytes);
         return;
     }
@@ -254,13 +250,7 @@ static void receive(unsigned number)
 
 static void open_with_wait(enum workload workload, unsigned port, unsigned count, int *fds)
 {
-    wait_command = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
-    open_connections(workload, port, count, fds);
-}
-
-static void open_with_waitaof(enum workload workload, unsigned port, unsigned count, int *fds)
-{
-    wait_command = "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n";
+    has_replica = true;
     open_connections(workload, port, count, fds);
 }
 
@@ -272,5 +262,4 @@ static void open_memcached(enum workload workload, unsigned port, unsigned count
 
 const struct driver redis_driver = {open_connections, submit, flush, receive, close_connections};
 const struct driver redis_wait_driver = {open_with_wait, submit, flush, receive, close_connections};
-const struct driver redis_waitaof_driver = {open_with_waitaof, submit, flush, receive, close_connections};
 const struct driver memcached_driver = {open_memcached, submit, flush, receive, close_connections};
