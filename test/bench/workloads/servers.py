@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterator
 from measure import READY_S, Redis, tool
 from lib.certificates import Authority
 from lib.grid import Grid, Port
-from lib.replicated import HOME, ReplicatedGrid
+from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
+from lib.wire import Connection
 
 SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
 Result = dict[str, float]
@@ -59,6 +60,12 @@ def get_region(grid: Grid, name: str) -> dict[str, int]:
     return json.loads(grid.mcomp("region", "show", name, "--json").stdout)
 
 
+def get_journal_bytes(grid: Grid) -> int:
+    """Returns how much of its journal the cache's node uses."""
+    with Connection(grid.port(get_region(grid, "dict/cache")["nodes"][0]), hello=False, tls=True, environment=grid.become) as connection:
+        return connection.call("status")["node_status"]["journal_used"]
+
+
 def migrate_cache(grid: Grid) -> None:
     """Makes the cache longer while the memory behind it is taken, so that it must move."""
     before = get_region(grid, "dict/cache")
@@ -80,7 +87,7 @@ def start_mcomp(threads: int, disk: str | None) -> Iterator[Server]:
                         {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
                         {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": lambda: migrate_cache(grid)})
         if disk:
-            server.get_journal_bytes = lambda: grid.status(get_region(grid, "dict/cache")["nodes"][0], HOME)["journal_used"]
+            server.get_journal_bytes = lambda: get_journal_bytes(grid)
         yield server
 
 
