@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: load DRIVER PORT fill|cache|puts|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
+/* usage: load DRIVER PORT WORK CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
  *
- * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached.
+ * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached. WORK is a name from `works`.
  *
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the server does, and latency counts from the
- * time at which a call was due. `fill` stores each key of the cache once, and `puts` is the cache without gets.
+ * time at which a call was due.
  *
- * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies, and the CPU time of this program and of the servers. */
+ * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies (0 with RATE 0), and the CPU time of this program and of the servers. */
 #include "load.h"
 
 #include <errno.h>
@@ -26,19 +26,31 @@
 #define KEYS 50000u
 #define ZIPF_EXPONENT 0.99
 #define SAMPLES (1u << 20) /* keys drawn in advance, so that a call costs the generator little */
-#define GETS_PER_PUT 9u
-#define JOB_BYTES 100u
+#define SHORT_VALUE_BYTES 100u
 #define WARM_UP_NS UINT64_C(100000000)
 #define SECOND_NS UINT64_C(1000000000)
 #define STALL_S 60         /* without a response, after which the program gives up */
 #define FIXED_ARGUMENTS 8
 
+struct work {
+    const char *name;
+    enum workload workload;
+    unsigned gets_in_ten; /* the other calls are puts */
+    bool is_fill;         /* stores each key once, and measures nothing */
+};
+
+/* The cache and the counters have skewed keys, and the dictionary uniform ones. */
+static const struct work works[] = {
+    {"fill", WORKLOAD_CACHE, 0, true},           {"cache", WORKLOAD_CACHE, 9, false},         {"puts", WORKLOAD_CACHE, 0, false},
+    {"dict-fill", WORKLOAD_DICTIONARY, 0, true}, {"dict-get", WORKLOAD_DICTIONARY, 10, false}, {"dict-put", WORKLOAD_DICTIONARY, 0, false},
+    {"counters", WORKLOAD_COUNTERS, 0, false},   {"jobs", WORKLOAD_JOBS, 0, false},
+};
+
 char load_value[VALUE_BYTES_MAX];
 
 static struct {
     const struct driver *driver;
-    enum workload workload;
-    bool is_fill, has_gets;
+    struct work work;
     unsigned connections, depth;
     struct pollfd polls[CONNECTIONS_MAX];
     struct caller callers[CONNECTIONS_MAX * DEPTH_MAX];
@@ -46,6 +58,8 @@ static struct {
     unsigned busy;            /* callers with a call in progress */
     uint64_t started;         /* calls, except the takes and finishes of jobs */
     uint64_t end_ns;
+    uint64_t polled_ns;       /* when the last poll returned */
+    uint64_t completed;       /* calls in this run */
     double interval_ns;       /* between two calls; 0 if each caller starts its next call at once */
     uint16_t samples[SAMPLES];
     struct histogram latency;
@@ -65,14 +79,14 @@ void load_fail(const char *format, ...)
 
 /* ---- the workloads ---- */
 
-/** Draws keys from a Zipf distribution, with a fixed seed. */
-static void draw_samples(void)
+/** Draws keys from a Zipf distribution, with a fixed seed. Exponent 0 makes it uniform. */
+static void draw_samples(double exponent)
 {
     static double cumulative[KEYS];
     double total = 0;
     uint64_t state = 1;
     for (unsigned key = 0; key < KEYS; key++) {
-        total += pow(key + 1, -ZIPF_EXPONENT);
+        total += pow(key + 1, -exponent);
         cumulative[key] = total;
     }
     for (unsigned i = 0; i < SAMPLES; i++) {
@@ -93,30 +107,32 @@ static void draw_samples(void)
 /** Of 20 keys, 14 have values of 100 bytes, 5 of 1,000, and one of 4,000. */
 static size_t get_value_bytes(unsigned key)
 {
-    return key % 20 == 9 ? VALUE_BYTES_MAX : key % 4 == 3 ? 1000 : 100;
+    return key % 20 == 9 ? VALUE_BYTES_MAX : key % 4 == 3 ? 1000 : SHORT_VALUE_BYTES;
 }
 
 static void format_key(char text[KEY_BYTES], char prefix, uint64_t number)
 {
+    memset(text, '0', KEY_BYTES);
     text[0] = prefix;
-    for (size_t at = KEY_BYTES; at > 1; number /= 10)
+    for (size_t at = KEY_BYTES; number > 0 && at > 1; number /= 10)
         text[--at] = (char)('0' + number % 10);
 }
 
 static void start_call(struct caller *caller, uint64_t start_ns)
 {
     uint64_t number = load.started++;
-    unsigned key = load.is_fill ? (unsigned)number : load.samples[number % SAMPLES];
-    if (load.workload == WORKLOAD_CACHE) {
-        caller->kind = load.has_gets && number % (GETS_PER_PUT + 1) != 0 ? CALL_GET : CALL_PUT;
-        caller->value_bytes = get_value_bytes(key);
-        format_key(caller->key, 'k', key);
-    } else if (load.workload == WORKLOAD_COUNTERS) {
+    unsigned key = load.work.is_fill ? (unsigned)number : load.samples[number % SAMPLES];
+    bool is_cache = load.work.workload == WORKLOAD_CACHE;
+    if (is_cache || load.work.workload == WORKLOAD_DICTIONARY) {
+        caller->kind = number % 10 < load.work.gets_in_ten ? CALL_GET : CALL_PUT;
+        caller->value_bytes = is_cache ? get_value_bytes(key) : SHORT_VALUE_BYTES;
+        format_key(caller->key, is_cache ? 'k' : 'd', key);
+    } else if (load.work.workload == WORKLOAD_COUNTERS) {
         caller->kind = CALL_ADD;
         format_key(caller->key, 'c', key);
     } else {
         caller->kind = CALL_PUT_JOB;
-        caller->value_bytes = JOB_BYTES;
+        caller->value_bytes = SHORT_VALUE_BYTES;
         format_key(caller->key, 'j', number);
     }
     caller->start_ns = start_ns;
@@ -132,10 +148,14 @@ static void add_idle(struct caller *caller)
 
 void load_complete(struct caller *caller, size_t received_bytes)
 {
-    uint64_t now_ns = clock_mono_ns();
+    uint64_t now_ns = load.polled_ns; /* Only runs at a fixed rate report latencies, so the others save the cost of the clock. */
     if ((caller->kind == CALL_GET || caller->kind == CALL_TAKE_JOB) && received_bytes != caller->value_bytes)
         load_fail("got a value of %zu bytes instead of %zu", received_bytes, caller->value_bytes);
-    histogram_record(&load.latency, now_ns - caller->start_ns);
+    if (load.interval_ns > 0) {
+        now_ns = clock_mono_ns();
+        histogram_record(&load.latency, now_ns - caller->start_ns);
+    }
+    load.completed++;
     if (caller->kind == CALL_PUT_JOB || caller->kind == CALL_TAKE_JOB) { /* Each take follows a put, so the queue is never empty. */
         caller->kind = caller->kind == CALL_PUT_JOB ? CALL_TAKE_JOB : CALL_FINISH_JOB;
         caller->start_ns = now_ns;
@@ -143,7 +163,7 @@ void load_complete(struct caller *caller, size_t received_bytes)
         return;
     }
     load.busy--;
-    if (load.interval_ns == 0 && (load.is_fill ? load.started < KEYS : now_ns < load.end_ns))
+    if (load.interval_ns == 0 && (load.work.is_fill ? load.started < KEYS : now_ns < load.end_ns))
         start_call(caller, now_ns);
     else
         add_idle(caller);
@@ -160,6 +180,7 @@ static bool exchange(uint64_t wait_ns)
     int ready = ppoll(load.polls, load.connections, &timeout, NULL);
     if (ready < 0)
         load_fail("cannot poll: %s", strerror(errno));
+    load.polled_ns = clock_mono_ns();
     for (unsigned i = 0; i < load.connections; i++) {
         if (load.polls[i].revents & ~POLLOUT) {
             load.driver->receive(i);
@@ -203,6 +224,7 @@ static void run(uint64_t duration_ns, double rate)
     uint64_t start_ns = clock_mono_ns();
     load.end_ns = start_ns + duration_ns;
     load.interval_ns = rate > 0 ? (double)SECOND_NS / rate : 0;
+    load.completed = 0;
     histogram_reset(&load.latency);
     if (rate > 0)
         run_at_fixed_rate(start_ns);
@@ -238,13 +260,13 @@ static void measure(uint64_t duration_ns, double rate, char *const *server_pids)
     fflush(stdout);
     uint64_t server_ns = sum_cpu_ns(server_pids), client_ns = get_cpu_ns(0), start_ns = clock_mono_ns();
     run(duration_ns, rate);
-    double took_ns = (double)(clock_mono_ns() - start_ns), calls = (double)load.latency.count;
+    double took_ns = (double)(clock_mono_ns() - start_ns), calls = (double)load.completed;
     printf("{\"calls_per_second\": %.1f, \"server_ns_per_call\": %.1f, \"client_ns_per_call\": %.1f, \"p99_ns\": %" PRIu64 ", \"p999_ns\": %" PRIu64 "}\n",
            calls / took_ns * (double)SECOND_NS, (double)(sum_cpu_ns(server_pids) - server_ns) / calls, (double)(get_cpu_ns(0) - client_ns) / calls,
            histogram_percentile(&load.latency, 99), histogram_percentile(&load.latency, 99.9));
 }
 
-/** Sets the driver, the workload and the number of callers. Returns false if an argument is invalid. */
+/** Sets the driver, the work and the number of callers. Returns false if an argument is invalid. */
 static bool parse_arguments(char *const *argv)
 {
     static const struct {
@@ -255,14 +277,14 @@ static bool parse_arguments(char *const *argv)
         if (strcmp(argv[1], drivers[i].name) == 0)
             load.driver = drivers[i].driver;
     }
-    load.is_fill = strcmp(argv[3], "fill") == 0;
-    load.has_gets = strcmp(argv[3], "cache") == 0;
-    load.workload = strcmp(argv[3], "jobs") == 0 ? WORKLOAD_JOBS : strcmp(argv[3], "counters") == 0 ? WORKLOAD_COUNTERS : WORKLOAD_CACHE;
+    for (size_t i = 0; i < sizeof works / sizeof *works; i++) {
+        if (strcmp(argv[3], works[i].name) == 0)
+            load.work = works[i];
+    }
     unsigned long connections = strtoul(argv[4], NULL, 10), depth = strtoul(argv[5], NULL, 10);
     load.connections = (unsigned)connections;
     load.depth = (unsigned)depth;
-    return load.driver && (load.workload != WORKLOAD_CACHE || load.is_fill || load.has_gets || strcmp(argv[3], "puts") == 0) && connections >= 1 &&
-           connections <= CONNECTIONS_MAX && depth >= 1 && depth <= DEPTH_MAX;
+    return load.driver && load.work.name && connections >= 1 && connections <= CONNECTIONS_MAX && depth >= 1 && depth <= DEPTH_MAX;
 }
 
 int main(int argc, char **argv)
@@ -270,13 +292,13 @@ int main(int argc, char **argv)
     int fds[CONNECTIONS_MAX];
     double seconds = argc >= FIXED_ARGUMENTS ? strtod(argv[6], NULL) : 0;
     if (!(seconds > 0 && seconds < 3600) || !parse_arguments(argv)) {
-        fputs("usage: load DRIVER PORT fill|cache|puts|counters|jobs CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]\n", stderr);
+        fputs("usage: load DRIVER PORT WORK CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]\n", stderr);
         return 2;
     }
     (void)prctl(PR_SET_TIMERSLACK, 1UL); /* the default of 50 us would count as latency */
     memset(load_value, 'x', sizeof load_value);
-    draw_samples();
-    load.driver->open(load.workload, (unsigned)strtoul(argv[2], NULL, 10), load.connections, fds);
+    draw_samples(load.work.workload == WORKLOAD_DICTIONARY ? 0 : ZIPF_EXPONENT);
+    load.driver->open(load.work.workload, (unsigned)strtoul(argv[2], NULL, 10), load.connections, fds);
     for (unsigned i = 0; i < load.connections; i++)
         load.polls[i].fd = fds[i];
     for (unsigned i = 0; i < load.connections * load.depth; i++) {
@@ -284,7 +306,7 @@ int main(int argc, char **argv)
         add_idle(&load.callers[i]);
     }
     run(WARM_UP_NS, 0);
-    if (!load.is_fill)
+    if (!load.work.is_fill)
         measure((uint64_t)(seconds * (double)SECOND_NS), strtod(argv[7], NULL), argv + FIXED_ARGUMENTS);
     load.driver->close();
     return 0;

@@ -12,7 +12,7 @@
 #define KEY_BYTES 16u
 #define VALUE_BYTES_MAX 4000u
 
-enum workload { WORKLOAD_CACHE, WORKLOAD_COUNTERS, WORKLOAD_JOBS };
+enum workload { WORKLOAD_CACHE, WORKLOAD_DICTIONARY, WORKLOAD_COUNTERS, WORKLOAD_JOBS };
 enum call_kind { CALL_GET, CALL_PUT, CALL_ADD, CALL_PUT_JOB, CALL_TAKE_JOB, CALL_FINISH_JOB };
 
 /** A simulated user, who has at most one call in progress. */

@@ -22,13 +22,14 @@ static void check(enum mcomp_status status, const struct mcomp_error *cause)
 
 static void open_queues(enum workload workload, unsigned port, unsigned connections, int *fds)
 {
+    static const char *const dict_names[] = {[WORKLOAD_CACHE] = "cache", [WORKLOAD_DICTIONARY] = "values", [WORKLOAD_COUNTERS] = "counters"};
     const struct mcomp_dict_options options = {.cache = workload == WORKLOAD_CACHE, .must_exist = workload == WORKLOAD_CACHE};
     (void)port;
     check(mcomp_open(&grid, NULL, NULL, &error), &error);
     if (workload == WORKLOAD_JOBS)
         check(mcomp_jobs_open(grid, "jobs", NULL, &jobs, TIMEOUT_MS, &error), &error);
     else
-        check(mcomp_dict_open(grid, options.cache ? "cache" : "counters", &options, &dict, TIMEOUT_MS, &error), &error);
+        check(mcomp_dict_open(grid, dict_names[workload], &options, &dict, TIMEOUT_MS, &error), &error);
     for (unsigned i = 0; i < connections; i++) {
         check(mcomp_queue_open(grid, &queues[i], &error), &error);
         fds[i] = mcomp_queue_fd(queues[i]);

@@ -47,6 +47,17 @@ class Server:
         return json.loads(output or "{}")
 
 
+class LazyJournalGrid(Grid):
+    """A grid with one copy, whose journals are synced once a second."""
+
+    def __init__(self, disk: str, **options: object) -> None:
+        self.journal_directory = disk
+        super().__init__(**options)
+
+    def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
+        return super().config_text(name, segment_size, **options) + f'journal = "1s"\njournal_directory = "{self.journal_directory}"\n'
+
+
 class ProductionGrid(ReplicatedGrid):
     def __init__(self, disk: str, **options: object) -> None:
         super().__init__(tls=True, **options)
@@ -77,11 +88,13 @@ def migrate_cache(grid: Grid) -> None:
 
 
 @contextlib.contextmanager
-def start_mcomp(threads: int, disk: str | None) -> Iterator[Server]:
-    """Starts three nodes. With `disk`, this is the production setup. Each structure is on one node, as the peers have one server."""
+def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterator[Server]:
+    """Starts three nodes. With `disk`, this is the production setup, or with `is_lazy` just a journal that is synced once a second.
+    Each structure is on one node, as the peers have one server."""
     options = {"nodes": 3, "segment_size": SEGMENT_SIZE, "server": f"io_threads = {threads}", "snapd": True, "migration": "compatible"}
     with contextlib.ExitStack() as stack:
-        grid = stack.enter_context(ProductionGrid(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options))
+        kind = LazyJournalGrid if is_lazy else ProductionGrid
+        grid = stack.enter_context(kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options))
         grid.mcomp("dict", "create", "cache", CACHE_SIZE, "--cache")
         server = Server("mcomp", threads, "mcomp", 0, [daemon.process.pid for daemon in grid.past],
                         {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
@@ -121,6 +134,14 @@ def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iter
             server.pids.append(replica.process.pid)
             server.driver = "redis-wait"  # WAITAOF would also wait for the replica's disk, but can take a second for that
         yield server
+
+
+@contextlib.contextmanager
+def start_lazy_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
+    """Starts Redis or Valkey with a journal that is synced once a second."""
+    options = ["--io-threads", str(threads), "--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"]
+    with tempfile.TemporaryDirectory(dir=disk) as directory, Redis("--dir", directory, *options, program=program) as redis:
+        yield Server(name, threads, "redis", redis.port.number, [redis.process.pid], {})
 
 
 def is_listening(port: int) -> bool:

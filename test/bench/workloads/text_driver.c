@@ -58,8 +58,8 @@ static void open_connections(enum workload workload, unsigned port, unsigned cou
     const struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     const char *certificate = getenv("MCOMP_CERT"), *key = getenv("MCOMP_KEY");
     const int on = 1;
-    if (is_memcached && workload != WORKLOAD_CACHE)
-        load_fail("memcached runs only the cache");
+    if (is_memcached && workload != WORKLOAD_CACHE && workload != WORKLOAD_DICTIONARY)
+        load_fail("memcached runs only gets and puts");
     for (connection_count = 0; connection_count < count; connection_count++) {
         struct connection *connection = &connections[connection_count];
         *connection = (struct connection){.fd = socket(AF_INET, SOCK_STREAM, 0), .output = malloc(BUFFER_BYTES), .input = malloc(BUFFER_BYTES)};
