@@ -55,7 +55,7 @@ class LazyJournalGrid(Grid):
         super().__init__(**options)
 
     def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
-        return super().config_text(name, segment_size, **options) + f'journal = "1s"\njournal_directory = "{self.journal_directory}"\n'
+        return super().config_text(name, segment_size, **options) + f'journal = "1s"\non_loss = "ask"\njournal_directory = "{self.journal_directory}"\n'
 
 
 class ProductionGrid(ReplicatedGrid):
