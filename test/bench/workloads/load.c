@@ -6,7 +6,8 @@
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the server does, and latency counts from the
  * time at which a call was due.
  *
- * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies (0 with RATE 0), and the CPU time of this program and of the servers. */
+ * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies (0 with RATE 0), and the CPU time of this program and of
+ * the servers. */
 #include "load.h"
 
 #include <errno.h>

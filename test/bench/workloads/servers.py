@@ -104,6 +104,10 @@ def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterat
         yield server
 
 
+def get_thread_options(threads: int) -> list[str]:
+    return ["--io-threads", str(threads), "--io-threads-do-reads", "yes" if threads > 1 else "no"]
+
+
 def run_in_background(redis: Redis, command: str) -> None:
     if "started" not in redis.say(command):
         raise RuntimeError(f"{command} did not start")
@@ -122,7 +126,7 @@ def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iter
         def start(*options: str) -> Redis:
             durable = ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
                        "--tls-replication", "yes"] if disk else []
-            return stack.enter_context(Redis("--dir", make_directory(), "--io-threads", str(threads), *durable, *options, program=program,
+            return stack.enter_context(Redis("--dir", make_directory(), *get_thread_options(threads), *durable, *options, program=program,
                                              certificate=certificate))
 
         primary = start()
@@ -139,7 +143,7 @@ def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iter
 @contextlib.contextmanager
 def start_lazy_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
     """Starts Redis or Valkey with a journal that is synced once a second."""
-    options = ["--io-threads", str(threads), "--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"]
+    options = [*get_thread_options(threads), "--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"]
     with tempfile.TemporaryDirectory(dir=disk) as directory, Redis("--dir", directory, *options, program=program) as redis:
         yield Server(name, threads, "redis", redis.port.number, [redis.process.pid], {})
 
