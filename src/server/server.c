@@ -35,6 +35,7 @@
 #include "server/replication/primary.h"
 #include "server/request/lock_service.h"
 #include "server/snapshot_agent.h"
+#include "server/structures/job_queue.h"
 #include "server/structures/structure_table.h"
 #include "server/txn/txn_cleanup.h"
 #include "storage/segment/changes/changes.h"
@@ -410,6 +411,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
     if (code == MCOMP_OK && !(server->node.cache_reads = calloc(server->node.size / DICT_BLOCK_BYTES + 1, sizeof *server->node.cache_reads)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reads of caches"); /* the kernel provides memory only for blocks of caches */
+    if (code == MCOMP_OK && !(server->node.job_caches = job_queue_create_caches(server->node.size)))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the indexes of job queues");
     if (code == MCOMP_OK && !(server->node.migration = migration_shared_open(&server->node)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for migrations");
     if (code == MCOMP_OK)
@@ -472,6 +475,7 @@ void server_stop(struct server *server)
     migration_shared_close(server->node.migration);
     structure_table_close(server->node.structures);
     free(server->node.cache_reads);
+    free(server->node.job_caches);
     membership_detach();
     restore_gate_close(server->node.gate);
     /* not before: all threads that change the segment have ended */

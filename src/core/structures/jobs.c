@@ -7,6 +7,7 @@
 
 #define US_PER_MS 1000u
 #define CHAINS_PER_WORD 4u
+#define TRIAL_INDEX_JOBS 4u /* Size of an index whose predecessor was never used. */
 
 /** Metadata at the start of a job's stored value. */
 struct job_header {
@@ -169,21 +170,15 @@ struct next_job {
     uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
 };
 
-static void update_next_job(struct next_job *next, const struct job *job, uint64_t due_us)
+static struct job_rank rank_job(const struct job *job, uint64_t started_us)
 {
-    bool is_next = next->job.number == 0 || due_us < next->due_us || (due_us == next->due_us && job->number < next->job.number);
-    next->after_us = earlier_due_time(next->after_us, is_next ? next->due_us : due_us);
-    if (!is_next)
-        return;
-    next->job = *job;
-    next->due_us = due_us;
+    return job->phase == JOB_FAILED ? (struct job_rank){0} : (struct job_rank){jobs_due_us(job, started_us), job->number};
 }
 
-/** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
-static bool find_next_job(const struct jobs_step_input *view, struct next_job *next)
+/** Adds all jobs of the block to an empty index. Returns false if the block is damaged. */
+static bool index_jobs(const struct jobs_step_input *view, struct job_index *index, uint32_t limit)
 {
     struct block_header header;
-    *next = (struct next_job){0};
     if (!block_header_load(view->block, &header))
         return false;
     uint32_t left = header.entries;
@@ -202,11 +197,47 @@ static bool find_next_job(const struct jobs_step_input *view, struct next_job *n
                 continue;
             if (!parse_entry(&stored, &job) || job.number == 0)
                 return false;
-            if (job.phase != JOB_FAILED)
-                update_next_job(next, &job, jobs_due_us(&job, view->started_us));
+            const struct job_rank rank = rank_job(&job, view->started_us);
+            if (rank.number != 0 && (index->is_complete || rank.due_us <= index->job[0].due_us))
+                job_index_add(index, rank, limit);
         }
     }
     return left == 0;
+}
+
+/** Rebuilds the index. Returns false if the block is damaged. */
+static __attribute__((noinline)) bool build_index(const struct jobs_step_input *view, struct job_index *index)
+{
+    /* If other transactions change the block before each take, sorting many jobs would be wasted. */
+    uint32_t limit = index->was_used ? JOB_INDEX_JOBS_MAX : TRIAL_INDEX_JOBS;
+    index->count = 0;
+    index->is_complete = true;
+    index->was_used = false;
+    if (index_jobs(view, index, limit))
+        return true;
+    job_index_invalidate(index);
+    return false;
+}
+
+/** Looks up the first job of the index. Returns false if the block does not have that job with that due time. */
+static bool load_next_job(const struct jobs_step_input *view, const struct job_index *index, struct next_job *next)
+{
+    const struct job_rank first = job_index_get(index, 0);
+    *next = (struct next_job){.due_us = first.due_us, .after_us = job_index_get(index, 1).due_us};
+    return first.number == 0 || (jobs_get(view->dict, view->block, first.number, &next->job) == DICT_DONE && next->job.phase != JOB_FAILED &&
+                                 jobs_due_us(&next->job, view->started_us) == first.due_us);
+}
+
+/** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
+static bool find_next_job(const struct jobs_step_input *view, struct next_job *next)
+{
+    struct job_index temporary, *index = view->index ? view->index : &temporary;
+    temporary.was_used = false;
+    if (view->index && (index->is_complete || index->count >= 2) && load_next_job(view, index, next)) {
+        index->was_used = true;
+        return true;
+    }
+    return build_index(view, index) && load_next_job(view, index, next);
 }
 
 /** Returns true if the job can be taken now, and no other block has an earlier job. */
@@ -233,6 +264,7 @@ static void update_job(const struct jobs_step_input *view, const struct job *job
     block->store[block->store_count++] = (struct dict_block_write){at, sizeof front, block->entry};
     change->job = *job;
     change->job.token = front.entry.version;
+    change->added = rank_job(&change->job, view->started_us);
 }
 
 /** Adds the writes that store the job's details, or remove them if `details` is NULL, to a change of the job. Leaves the change as it is if that fails. */
@@ -291,6 +323,7 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
     if (status == DICT_DONE && header.flags)
         status = change_details(view, change->job.number, &step->details, change);
     announce_job(view, header.due_us, change);
+    change->added = (struct job_rank){header.due_us, change->job.number};
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
 
@@ -302,6 +335,7 @@ static enum dict_status eval_take(const struct jobs_step_input *view, const stru
         return DICT_DAMAGED;
     if (!is_due(view, &next) || next.job.attempts >= view->dict->attempts)
         return DICT_STALE_DUE_TIME;
+    change->removed = (struct job_rank){next.due_us, next.job.number};
     next.job.phase = JOB_TAKEN;
     next.job.attempts++;
     next.job.due_us = now_us + step->after_ms * US_PER_MS;
@@ -370,6 +404,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
     enum dict_status status = get_job(view->block, hash, key, &job);
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? refuse_step(change, is_cancel ? DICT_ABSENT : DICT_JOB_LOST) : status;
+    change->removed = rank_job(&job, view->started_us);
     if (is_cancel && job.phase == JOB_TAKEN && jobs_due_us(&job, view->started_us) > jobs_now_us(&view->head, view->now_us))
         return refuse_step(change, DICT_JOB_TAKEN);
     if (job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
@@ -393,6 +428,7 @@ static void init_change(const struct jobs_step_input *view, struct jobs_change *
     change->has_head = false;
     change->head = view->head;
     change->due_us = view->due_us;
+    change->removed = change->added = (struct job_rank){0};
     change->job = (struct job){0};
     change->released = (struct dict_long_ref){0};
 }
@@ -405,6 +441,14 @@ enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct
     return step->kind == JOB_TAKE ? eval_take(view, step, change) : eval_step_on_job(view, step, change);
 }
 
+void jobs_update_index(struct job_index *index, const struct jobs_change *change)
+{
+    if (change->removed.number != 0)
+        job_index_remove(index, change->removed);
+    if (change->added.number != 0)
+        job_index_add(index, change->added, JOB_INDEX_JOBS_MAX);
+}
+
 enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struct jobs_change *change)
 {
     struct next_job next;
@@ -414,6 +458,7 @@ enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struc
     change->due_us = next.due_us;
     if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)
         return DICT_DONE;
+    change->removed = (struct job_rank){next.due_us, next.job.number};
     next.job.due_us = next.due_us;
     mark_failed(&next.job);
     update_job(view, &next.job, false, change);

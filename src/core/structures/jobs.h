@@ -8,6 +8,7 @@
 #ifndef CORE_STRUCTURES_JOBS_H
 #define CORE_STRUCTURES_JOBS_H
 
+#include "core/structures/job_index.h"
 #include "core/structures/job_records.h"
 
 #define JOBS_ATTEMPTS 5u           /* Default for the maximum attempts per job. */
@@ -65,6 +66,7 @@ struct jobs_step_input {
     uint64_t now_us;
     uint64_t started_us;   /* When the node started to serve the queue. */
     bool is_full;          /* No space can be freed in the block, so RETRY shortens its error text until it fits. */
+    struct job_index *index; /* The block's index, built with the same started_us, or NULL. TAKE refills it if it has too few jobs. */
 };
 
 /** The changes that a queue step produces. They must be applied atomically. */
@@ -76,6 +78,7 @@ struct jobs_change {
     bool has_head;                 /* `header` has changed and must be stored. */
     struct jobs_header head;
     uint64_t due_us;               /* New due time of the block. */
+    struct job_rank removed, added; /* The job's old and new rank, for jobs_update_index(). */
     struct job job;                /* Out: the job that TAKE returns. PUT sets only the number. */
     struct dict_long_ref released; /* Out: the long value of a job that DONE or CANCEL removed. */
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Scratch space, and then the data of a write in `details`. */
@@ -119,6 +122,9 @@ MUST_CHECK bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *b
 /** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_STALE_DUE_TIME if the block's due time is too early. A key's record
  *  is in another block, so the caller handles it: PUT always adds a job, and CANCEL needs a number. */
 MUST_CHECK enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change);
+
+/** Applies a change to the block's index. Call it once the change is certain to be stored. */
+void jobs_update_index(struct job_index *index, const struct jobs_change *change);
 
 /** Corrects the block's due time. Marks the next job as failed if the lease of its last allowed attempt has expired. */
 MUST_CHECK enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struct jobs_change *change);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "net/wire/jobs.h"
 #include "net/wire/txn_fields.h"
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
@@ -319,4 +320,81 @@ bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wi
         if (field.number == number && field.inner.at)
             *found = (struct wire_blob){(uint64_t)(field.inner.end - field.inner.at), field.inner.at};
     return found->data;
+}
+
+/* ---- job queues ---- */
+
+size_t wire_job_step_max_bytes(const struct wire_job_step *step)
+{
+    return STEP_OVERHEAD_MAX + step->value.bytes + step->text_bytes;
+}
+
+uint8_t *wire_job_step_put(uint8_t *out, const struct wire_part *part, const struct wire_job_step *step)
+{
+    out = put_bytes_tag(put_part_message(out, part), step->kind);
+    uint8_t *begin = out + varint_size(step->value.bytes + step->text_bytes), *end = begin;
+    switch (step->kind) {
+    case WIRE_JOB_PUT:
+    case WIRE_JOB_PUT_UNIQUE:
+        *end = TAG_BYTES_1;
+        end = field_put(put_value_message(end + 1, &step->value), TAG_VARINT_2, step->delay_ms);
+        if (step->text_bytes > 0)
+            end = put_bytes_field(end, TAG_BYTES_3, step->text, step->text_bytes);
+        end = field_put(end, TAG_VARINT_4, step->period_ms);
+        break;
+    case WIRE_JOB_TAKE:
+        end = field_put(end, TAG_VARINT_2, step->lease_ms);
+        break;
+    case WIRE_JOB_KEEP:
+    case WIRE_JOB_DONE:
+        end = field_put(field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token), TAG_VARINT_3, step->lease_ms);
+        break;
+    case WIRE_JOB_RETRY:
+        end = field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token);
+        end = field_put(field_put(end, TAG_VARINT_3, step->delay_ms), TAG_VARINT_4, step->refund_attempt);
+        if (step->text_bytes > 0)
+            end = put_bytes_field(end, TAG_BYTES_5, step->text, step->text_bytes);
+        break;
+    case WIRE_JOB_CANCEL:
+        *end = TAG_VARINT_1; /* a oneof field is written even if it is 0 */
+        end = step->text_bytes > 0 ? put_bytes_field(end, TAG_BYTES_2, step->text, step->text_bytes) : varint_put(end + 1, step->number);
+        break;
+    }
+    return length_fill(out, begin, end, 0);
+}
+
+static bool decode_job(struct field_cursor in, struct wire_job *job)
+{
+    struct decoded_field field;
+    bool ok = true;
+    while (ok && next_field(&in, &field)) {
+        switch (field.number) {
+        case 1: job->number = field.value; break;
+        case 2: job->token = field.value; break;
+        case 3: job->attempts = (uint32_t)field.value; break;
+        case 4: ok = job->has_value = field.inner.at && decode_value(field.inner, &job->value); break;
+        case 5: job->phase = (uint32_t)field.value; break;
+        case 6: job->due_ms = field.value; break;
+        default: break;
+        }
+    }
+    return ok && in.at == in.end;
+}
+
+bool wire_decode_job_result(const uint8_t *message, size_t bytes, struct wire_job_result *result)
+{
+    struct field_cursor in = {message, message + bytes};
+    struct decoded_field field;
+    bool ok = true;
+    *result = (struct wire_job_result){0};
+    while (ok && next_field(&in, &field)) {
+        switch (field.number) {
+        case 1: result->found = field.value != 0; break;
+        case 6: result->number = field.value; break;
+        case 7: ok = result->job_count++ > 0 || decode_job(field.inner, &result->job); break;
+        case 8: result->next_period_ms = field.value; break;
+        default: break;
+        }
+    }
+    return ok && in.at == in.end;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Hand-written server codec for the most frequent dictionary requests, in canonical encoding, and for their results. It yields the same
+/** Hand-written server codec for the most frequent dictionary and job requests, in canonical encoding, and for their results. It yields the same
  *  structs as the generated decoder, which accounted for a third of a node's time per put. */
 #include <string.h>
 
@@ -111,6 +111,41 @@ static bool decode_add(Mcomp__V1__DictAdd *add, struct field_cursor in)
     return take_varint(&in, TAG_VARINT_4, &add->expire_ms) && in.at == in.end;
 }
 
+static bool decode_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
+{
+    uint64_t found = 0;
+    bool ok = take_varint(in, tag, &found) && found <= UINT32_MAX;
+    *value = (uint32_t)found;
+    return ok;
+}
+
+static bool decode_job_put(Mcomp__V1__JobPut *put, Mcomp__V1__Value *value, struct field_cursor in)
+{
+    struct field_cursor inner = {0};
+    *put = (Mcomp__V1__JobPut)MCOMP__V1__JOB_PUT__INIT;
+    put->value = value;
+    return take_bytes(&in, TAG_BYTES_1, &inner) && decode_value(value, inner) && take_varint(&in, TAG_VARINT_2, &put->delay_ms) && in.at == in.end;
+}
+
+static bool decode_job_take(Mcomp__V1__JobTake *take, struct field_cursor in)
+{
+    *take = (Mcomp__V1__JobTake)MCOMP__V1__JOB_TAKE__INIT;
+    return decode_uint32(&in, TAG_VARINT_2, &take->lease_ms) && in.at == in.end;
+}
+
+static bool decode_job_keep(Mcomp__V1__JobKeep *keep, struct field_cursor in)
+{
+    *keep = (Mcomp__V1__JobKeep)MCOMP__V1__JOB_KEEP__INIT;
+    return take_varint(&in, TAG_VARINT_1, &keep->number) && take_varint(&in, TAG_VARINT_2, &keep->token) &&
+           decode_uint32(&in, TAG_VARINT_3, &keep->lease_ms) && in.at == in.end;
+}
+
+static bool decode_job_done(Mcomp__V1__JobDone *done, struct field_cursor in)
+{
+    *done = (Mcomp__V1__JobDone)MCOMP__V1__JOB_DONE__INIT;
+    return take_varint(&in, TAG_VARINT_1, &done->number) && take_varint(&in, TAG_VARINT_2, &done->token) && in.at == in.end;
+}
+
 /** Storage for all the messages of a single-step Execute, in one allocation. */
 struct step_request {
     Mcomp__V1__Request request;
@@ -123,6 +158,10 @@ struct step_request {
     union {
         Mcomp__V1__DictPut put;
         Mcomp__V1__DictAdd add;
+        Mcomp__V1__JobPut job_put;
+        Mcomp__V1__JobTake job_take;
+        Mcomp__V1__JobKeep job_keep;
+        Mcomp__V1__JobDone job_done;
     };
 };
 
@@ -148,16 +187,25 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     if (!take_bytes(&in, tag, &inner) || in.at != in.end)
         return false;
     all->step.step_case = (Mcomp__V1__Step__StepCase)(tag >> 3);
-    all->step.dict_put = &all->put; /* dict_put shares a union with dict_add */
-    return tag == TAG_BYTES_2 ? decode_put(&all->put, &all->value, inner) : tag == TAG_BYTES_4 && decode_add(&all->add, inner);
+    all->step.dict_put = &all->put; /* all kinds of steps share a union, in both structs */
+    switch (tag) {
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_PUT): return decode_put(&all->put, &all->value, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ADD): return decode_add(&all->add, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_PUT): return decode_job_put(&all->job_put, &all->value, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_TAKE): return decode_job_take(&all->job_take, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_KEEP): return decode_job_keep(&all->job_keep, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_DONE): return decode_job_done(&all->job_done, inner);
+    default: return false;
+    }
 }
 
 static Mcomp__V1__Request *decode_steps(struct field_cursor in, struct arena *arena)
 {
     struct step_request *all = arena_alloc(arena, sizeof *all);
     struct field_cursor id = {0}, items = {0}, step = {0};
-    if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) || in.at != in.end ||
-        !take_bytes(&items, TAG_BYTES_5, &step) || !step.at || items.at != items.end)
+    uint32_t wait_ms = 0;
+    if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) || !decode_uint32(&in, TAG_VARINT_3, &wait_ms) ||
+        in.at != in.end || !take_bytes(&items, TAG_BYTES_5, &step) || !step.at || items.at != items.end)
         return NULL;
     all->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
     all->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
@@ -166,6 +214,7 @@ static Mcomp__V1__Request *decode_steps(struct field_cursor in, struct arena *ar
     all->request.execute_steps = &all->execute;
     all->execute.id = &all->id;
     all->execute.items = &all->items;
+    all->execute.wait_ms = wait_ms;
     all->items.n_steps = 1;
     all->items.steps = &all->steps;
     all->steps = &all->step;
@@ -337,6 +386,21 @@ uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result)
         end = length_fill(end, sum, put_value(sum, result->sum), 0);
     }
     return length_fill(out, begin, end, 0);
+}
+
+uint8_t *wire_put_take_record(uint8_t *out, const Mcomp__V1__Job *job)
+{
+    const Mcomp__V1__Value *value = job->value;
+    bool is_number = value->value_case == MCOMP__V1__VALUE__VALUE_INTEGER || value->value_case == MCOMP__V1__VALUE__VALUE_REAL;
+    size_t data_bytes = is_number ? 0 : value->data.len, width = varint_size(data_bytes + 24); /* a guess; length_fill() corrects it */
+    uint8_t *result = out + width, *fields = result + 1 + width;
+    *result = TAG_BYTES_7;
+    uint8_t *end = field_put(field_put(field_put(fields, TAG_VARINT_1, job->number), TAG_VARINT_2, job->token), TAG_VARINT_3, job->attempts);
+    *end++ = TAG_BYTES_4;
+    uint8_t *inner = end + varint_size(data_bytes);
+    end = length_fill(end, inner, put_value(inner, value), 0);
+    end = field_put(field_put(end, WIRE_TAG_VARINT(5), (uint64_t)job->phase), WIRE_TAG_VARINT(6), job->due_ms);
+    return length_fill(out, result, length_fill(result + 1, fields, end, 0), 0);
 }
 
 uint8_t *wire_put_dict_get_result(uint8_t *out, uint64_t id, const Mcomp__V1__DictEntry *entry)

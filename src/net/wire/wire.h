@@ -208,6 +208,9 @@ uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint
 #define WIRE_STEP_ANSWER_BYTES 32u
 uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result);
 
+/** Encodes the StepResult of a take, preceded by its length, and returns the end. The job must have a value. `out` needs 64 bytes plus the value's data. */
+uint8_t *wire_put_take_record(uint8_t *out, const Mcomp__V1__Job *job);
+
 /** One decoded response. message, data and full are borrowed from the frame and the arena. */
 struct wire_response {
     uint64_t id;

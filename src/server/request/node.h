@@ -10,6 +10,7 @@
 
 struct buffers;
 struct dict_read_bitmap;
+struct job_block_cache;
 struct journal_writer;
 struct migration_shared;
 struct region_service;
@@ -46,6 +47,7 @@ struct node {
     struct region_service *regions;     /* NULL without TLS, and on nodes that do not hold the region directory. */
     struct name_fetcher *names;  /* NULL without TLS. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
+    struct job_block_cache *job_caches;   /* One per stripe; see job_queue.h. NULL if jobs are not indexed. */
     uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };
 

@@ -22,9 +22,6 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
 
 /* In step_message.c. */
 
-/** Maximum size of an encoded StepResult with its length prefix, not counting a value that is not a number. */
-#define STEP_RESULT_BYTES 64u
-
 /** Converts a Value message that has passed dict_parse_value(). The data points into the message. */
 static inline struct dict_value dict_value_from_message(const Mcomp__V1__Value *value)
 {

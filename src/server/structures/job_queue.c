@@ -1,15 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/job_queue.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/le.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
+#include "storage/segment/layout.h"
+#include "storage/segment/txn/stripe_version.h"
 
 #define DUE_BYTES 8u        /* Size of a block's due time. */
 #define DUES_READ_MAX 1024u /* Number of due times read at once. */
+/* Upper bound on what a step stores besides step_entry_bytes(): headers of the queue, the block and two entries, a job's metadata, links and a due time. */
+#define STORED_OVERHEAD_BYTES 160u
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
@@ -58,6 +63,44 @@ enum segment_outcome job_queue_reserve_number(const struct executor *executor, c
     return outcome;
 }
 
+/* ---- indexes ---- */
+
+/** The index of a queue's block. The write permits of the block's stripe protect it. Only this file keeps it up to date, so it is discarded after any other
+ *  write to the stripe, such as a transaction, a compaction or a restore. */
+struct job_block_cache {
+    uint64_t version;    /* segment_stripe_version() of the block that the index describes. */
+    uint64_t started_us; /* As in the steps that have used the index. */
+    struct job_index index;
+};
+
+struct job_block_cache *job_queue_create_caches(uint64_t bytes)
+{
+    return calloc(bytes / DICT_BLOCK_BYTES + 1, sizeof(struct job_block_cache));
+}
+
+/** Returns the cache of the locked block at this segment offset, or NULL if it has none. */
+static struct job_block_cache *load_cache(const struct node *node, uint64_t offset, uint64_t started_us)
+{
+    if (!node->job_caches || offset % DICT_BLOCK_BYTES != 0) /* A damaged header can make a block span two stripes. */
+        return NULL;
+    struct job_block_cache *cache = &node->job_caches[offset / DICT_BLOCK_BYTES];
+    uint64_t version = segment_stripe_version(node->segment, offset);
+    if (cache->version != version || cache->started_us != started_us)
+        job_index_invalidate(&cache->index);
+    cache->version = version;
+    cache->started_us = started_us;
+    return cache;
+}
+
+/** Applies a change to the cache, which may be NULL. The step must then return STEP_DONE. */
+static void update_cache(struct job_block_cache *cache, const struct jobs_change *change)
+{
+    if (!cache || change->block.store_count == 0)
+        return;
+    jobs_update_index(&cache->index, change);
+    cache->version++;
+}
+
 /* ---- one step ---- */
 
 /** State of one step on a queue. */
@@ -69,7 +112,9 @@ struct job_context {
     uint64_t number;         /* Number of the job, except for TAKE. */
     uint64_t due_us;         /* TAKE: due time of the chosen block, or 0 if no job is due. */
     uint64_t others_due_us;  /* TAKE: earliest due time of the other blocks, or 0 if they have no jobs. */
+    uint32_t answer_bytes;   /* Size of the recorded answer. The segment reserves it before a take knows its job. */
     bool needs_tidying;
+    struct job_block_cache *cache;
     struct jobs_change change;
 };
 
@@ -100,13 +145,17 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     view->now_us = lookup->now_us;
     view->started_us = job_queue_started_us(lookup->executor->node, &context->step->time);
     view->is_full = lookup->is_out_of_space;
+    context->cache = load_cache(lookup->executor->node, (uint64_t)(view->block - bytes), view->started_us);
+    view->index = context->cache ? &context->cache->index : NULL;
     /* A concurrent put may have used this job number. */
     lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
 }
 
-static void add_stores(const struct job_context *context, const uint8_t *bytes, const uint8_t *block, struct segment_step *step)
+/** Hands the change to the segment. The step must then return STEP_DONE. */
+static void add_stores(const struct job_context *context, const uint8_t *bytes, const struct jobs_step_input *view, struct segment_step *step)
 {
+    const uint8_t *block = view->block;
     const struct jobs_change *change = &context->change;
     const struct dict_lookup *lookup = &context->lookup;
     for (uint32_t i = 0; i < change->block.store_count; i++) {
@@ -115,10 +164,12 @@ static void add_stores(const struct job_context *context, const uint8_t *bytes, 
     }
     for (const struct dict_block_write *one = change->details; one < change->details + change->details_count; one++)
         step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
-    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
-                                                           &change->due_us};
+    if (change->due_us != view->due_us)
+        step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
+                                                               &change->due_us};
     if (change->has_head)
         step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->structure), sizeof change->head, &change->head};
+    update_cache(context->cache, change);
 }
 /* A step that stores an error text has one more write to the block than a put, but does not write the queue's header. */
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
@@ -131,6 +182,23 @@ static bool record_long_values(struct job_context *context)
     jobs_encode_key(is_take(context) ? change->job.number : context->number, key);
     return long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
                           is_take(context) ? &change->job.value : NULL, &change->released);
+}
+
+/** Returns the size of the answer to record for a step that returns so many bytes of a job. */
+static uint32_t size_answer(const struct job_context *context, uint32_t value_bytes)
+{
+    uint32_t bytes = job_take_answer_bytes(value_bytes);
+    return is_take(context) && bytes < context->txn->answer_bytes ? bytes : context->txn->answer_bytes;
+}
+_Static_assert(JOB_TAKE_ANSWER_BYTES_MIN == LAYOUT_INLINE_BYTES, "the answer of a short job needs no space outside its lane");
+
+/** Returns true if the reserved answer has the right size for the job that is being taken. Otherwise requests another attempt with that size. */
+static bool has_reserved_answer(struct job_context *context)
+{
+    uint32_t bytes = size_answer(context, context->change.job.value.bytes);
+    context->lookup.moved = bytes != context->answer_bytes;
+    context->answer_bytes = bytes;
+    return !context->lookup.moved;
 }
 
 static enum step_result run_step(struct segment_step *step, const uint8_t *bytes)
@@ -153,7 +221,9 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     }
     if (status != DICT_DONE || (__builtin_expect(context->lookup.dict.has_pieces, 0) && !record_long_values(context)))
         return STEP_NOTHING;
-    add_stores(context, bytes, block, step);
+    if (is_take(context) && !has_reserved_answer(context))
+        return STEP_NOTHING;
+    add_stores(context, bytes, &view, step);
     context->step->encode(context->step, NULL, &context->change.job);
     return STEP_DONE;
 }
@@ -171,7 +241,7 @@ static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
-    add_stores(context, bytes, block, step);
+    add_stores(context, bytes, &view, step);
     return STEP_DONE;
 }
 
@@ -186,7 +256,8 @@ static struct segment_step build_segment_step(struct job_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     uint64_t offset = lookup->structure->offset;
-    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context->change, .arg = context};
+    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = lookup->entry_bytes + STORED_OVERHEAD_BYTES,
+                                .arg = context};
     if (is_take(context) && context->due_us == 0) {
         step.run = run_without_job;
         return step;
@@ -214,23 +285,24 @@ static enum segment_outcome find_earliest(struct job_context *context)
     enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, lookup->structure, time);
-    context->due_us = context->others_due_us = 0;
+    uint64_t earliest = UINT64_MAX, second = UINT64_MAX; /* Due times minus 1, so that blocks without a job come last. */
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
         count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
         outcome = segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first), count * DUE_BYTES, words,
                                executor->may_sleep);
         for (uint32_t i = 0; outcome == SEGMENT_DONE && i < count; i++) {
-            uint64_t due_us = le64_get(words + i * DUE_BYTES);
-            bool is_first = due_us != 0 && (context->due_us == 0 || due_us < context->due_us);
-            uint64_t other_us = is_first ? context->due_us : due_us;
-            if (other_us != 0 && (context->others_due_us == 0 || other_us < context->others_due_us))
-                context->others_due_us = other_us;
-            if (is_first) {
-                context->due_us = due_us;
+            uint64_t due = le64_get(words + i * DUE_BYTES) - 1;
+            if (__builtin_expect(due >= second, 1))
+                continue;
+            second = due < earliest ? earliest : due;
+            if (due < earliest) {
+                earliest = due;
                 lookup->block = first + i;
             }
         }
     }
+    context->due_us = earliest + 1;
+    context->others_due_us = second + 1;
     wakeup->due_us = context->due_us;
     if (context->due_us > time->now_us)
         context->due_us = 0; /* No job is due yet. */
@@ -323,7 +395,7 @@ static enum segment_outcome attempt_step(void *arg, enum step_retry *retry)
     struct step_txn *txn = context->txn;
     struct segment_step step = build_segment_step(context);
     bool has_no_job = step.run == run_without_job;
-    step.answer_bytes = txn->answer_bytes;
+    step.answer_bytes = context->answer_bytes;
     struct segment_items items = {.step = &step, .answer = txn->answer, .waits = txn->may_wait && has_no_job};
     context->lookup.moved = context->lookup.is_full = context->needs_tidying = false;
     enum segment_outcome outcome = step_txn_submit(context->lookup.executor, txn, &items);
@@ -352,6 +424,7 @@ enum segment_outcome job_queue_execute(const struct executor *executor, struct s
     dict_lookup_init(&context.lookup, executor, context.step, err);
     context.lookup.key = context.key;
     context.lookup.key_bytes = sizeof context.key;
+    context.answer_bytes = size_answer(&context, 0);
     txn->must_wait = false;
     return step_retry_loop(executor, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &context);
 }

@@ -5,6 +5,16 @@
 
 #include "server/structures/step.h"
 
+/** Allocates node.job_caches for a segment of `bytes` bytes; the caller frees it. Only the blocks of queues use memory. Returns NULL if out of memory. */
+struct job_block_cache *job_queue_create_caches(uint64_t bytes);
+
+/** Returns the size of the answer that is recorded for a take of a job with so many bytes. The minimum is what fits into a lane. */
+#define JOB_TAKE_ANSWER_BYTES_MIN 216u
+static inline uint32_t job_take_answer_bytes(uint32_t value_bytes)
+{
+    return STEP_RESULT_BYTES + value_bytes > JOB_TAKE_ANSWER_BYTES_MIN ? STEP_RESULT_BYTES + value_bytes : JOB_TAKE_ANSWER_BYTES_MIN;
+}
+
 /** Executes a transaction that is one step without a key on a job queue, freeing space if necessary. Call execute_with_long_values() instead if long values
  *  may be involved. */
 MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *executor, struct step_txn *txn, struct err *err);

@@ -199,7 +199,8 @@ static bool add_answer(const struct executor *executor, const struct wire_reques
     if (!txn->result.fresh)
         answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
     bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES; /* Long values enlarge the recorded answer. */
-    if (!answer || bytes < txn->answer_bytes || (bytes > txn->answer_bytes && !may_be_longer))
+    uint64_t min_bytes = txn->steps->job.kind == JOB_TAKE ? JOB_TAKE_ANSWER_BYTES_MIN : txn->answer_bytes;
+    if (!answer || bytes < min_bytes || (bytes > txn->answer_bytes && !may_be_longer))
         return false;
     result->answer = (ProtobufCBinaryData){read, (uint8_t *)answer};
     return decode_results(executor->arena, answer + read, bytes - read, txn->step_count, result);
@@ -249,6 +250,12 @@ static bool find_recorded_outcome(const struct executor *executor, struct step_t
            txn_sessions_apply(executor->node->sessions, executor->writer, executor->may_sleep, &work, &txn->result) == SEGMENT_DONE;
 }
 
+/** Returns true if the request was woken from the FIFO of those that wait for a job. */
+static bool is_first_waiter(const struct reply *reply)
+{
+    return reply->grow && reply->retained->waiter.fifo; /* reply->retained is valid only if reply->grow is set. */
+}
+
 /** Reports when the queue's next job is due, for the requests that wait for one. */
 static void set_wakeup(const struct step_txn *txn, struct wait_condition *wait)
 {
@@ -284,7 +291,7 @@ static enum execute_result run_locked(const struct executor *executor, const str
     enum segment_outcome outcome = executor->refusal ? SEGMENT_UNDONE : execute_with_long_values(executor, reply, txn, &err);
     if (outcome == SEGMENT_MIGRATING)
         outcome = prepare_migration_wait(executor, txn, notifications, &reply->wait);
-    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->result.fresh)))
+    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (is_first_waiter(reply) && outcome == SEGMENT_DONE && txn->result.fresh)))
         set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
@@ -305,8 +312,7 @@ static enum execute_result run_locked(const struct executor *executor, const str
 /** Returns true if earlier requests wait for a job of the same queue, and so go first. */
 static bool has_earlier_waiters(const struct executor *executor, const struct step_txn *txn, const struct reply *reply)
 {
-    bool is_first = reply->grow && reply->retained->waiter.fifo; /* reply->kept is valid only if reply->grow is set. */
-    return !is_first && waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
+    return !is_first_waiter(reply) && waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
         (!txn->id || txn_is_new(executor->node, txn->id));
 }
 

@@ -10,13 +10,16 @@
 #include "server/structures/dictionary.h"
 #include "server/structures/long_value/long_value_refs.h"
 
+/** Maximum size of an encoded StepResult with its length prefix, not counting a value that is not a number. */
+#define STEP_RESULT_BYTES 64u
+
 /** One operation on one structure. */
 struct step {
     struct structure_ref structure;
     struct dict_step dict;      /* Operation on a dictionary or log; its kind is 0 for a queue. The executor sets its hash. */
     struct job_step job;        /* Operation on a job queue; its kind is 0 for other structures. */
     /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`; one with a key, and any other step, gets `result`. Must
-     *  not block. */
+     *  not block. A take fills only job_take_answer_bytes(). */
     void (*encode)(const struct step *step, const struct dict_step_result *result, const struct job *job);
     uint8_t *answer;            /* This step's part of the transaction's answer. Set by the executor. */
     uint32_t answer_bytes;

@@ -184,22 +184,27 @@ static void encode_short_answer(const struct step *step, const Mcomp__V1__StepRe
     memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
 }
 
+static void encode_taken_job(const struct step *step, const struct job *job)
+{
+    struct job_message message;
+    job_message_init(&message, job, job->due_us - step->job.after_ms * 1000);
+    uint8_t *end = wire_put_take_record(step->answer, &message.job);
+    memset(end, 0, (size_t)(step->answer + job_take_answer_bytes(job->value.bytes) - end));
+}
+
 static void encode_job_result(const struct step *step, const struct dict_step_result *answer, const struct job *job)
 {
+    if (step->job.kind == JOB_TAKE) {
+        encode_taken_job(step, job);
+        return;
+    }
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
-    struct job_message message;
-    Mcomp__V1__Job *jobs = &message.job;
     result.number = step->job.kind == JOB_PUT ? job->number : 0;
     if (answer) {
         result.found = answer->found;
         result.next_period_ms = answer->retry_ms;
     }
-    if (step->job.kind == JOB_TAKE) {
-        job_message_init(&message, job, job->due_us - step->job.after_ms * 1000);
-        result.n_jobs = 1;
-        result.jobs = &jobs;
-    }
-    (result.n_jobs == 0 && result.next_period_ms == 0 ? encode_short_answer : encode_answer)(step, &result);
+    (result.next_period_ms == 0 ? encode_short_answer : encode_answer)(step, &result);
 }
 
 static void encode(const struct step *step, const struct dict_step_result *answer, const struct job *job UNUSED)

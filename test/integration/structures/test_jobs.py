@@ -101,6 +101,26 @@ class Steps(JobQueueTestCase):
             self.commit("job_done", **self.job_ref(job))
         self.assertEqual(self.counts(), (0, 0, 0, 0))
 
+    def test_take_sees_jobs_that_a_transaction_has_put(self) -> None:
+        """The server's index of a block must not outlive a change that bypasses it."""
+        self.open()
+        self.put("later", delay_ms=HOUR_MS)
+        for _ in range(3):
+            numbers = [self.put("first")]
+            numbers += [result["number"] for result in self.commit_all(*2 * [("job_put", {"value": {"data": b""}})])]
+            self.assertEqual([self.take(lease_ms=HOUR_MS)["number"] for _ in numbers], numbers)
+            self.assertEqual(self.refusal("job_take"), NO_JOB)
+
+    def test_repeated_take_gets_its_job_whatever_the_size(self) -> None:
+        self.open(segment_size=16 * MIB)
+        session = txn.Session(self.connection)
+        for sequence, size in enumerate((0, 152, 153, 1000, 4000, 4001, 20000), 1):
+            self.put("x" * size)
+            job = self.take(session.id(sequence))
+            self.assertEqual(job["value"].get("text", b""), b"x" * size)
+            self.assertEqual(self.take(session.id(sequence)), job)
+            self.commit("job_done", **self.job_ref(job))
+
     def test_full_queue_refuses_puts_and_keeps_its_jobs(self) -> None:
         self.open()
         while True:

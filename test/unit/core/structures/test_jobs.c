@@ -31,6 +31,8 @@ struct queue {
     uint64_t last, now_us, started_us;
     struct jobs_change change;
     uint32_t refused;
+    bool has_indexes;
+    struct job_index index[REGION_BYTES / DICT_BLOCK_BYTES];
 };
 
 static struct queue queue;
@@ -57,6 +59,9 @@ static void free_space(uint32_t block, uint64_t number, uint32_t bytes)
     uint32_t to = dict_choose_target_block(dict, block, step.hash, region_read_header, &queue.region);
     uint64_t here_us = le64_get(due_word(block));
     assert_int_equal(region_free_space(&queue.region, block, &step, queue.now_us), DICT_DONE);
+    job_index_invalidate(&queue.index[block]);
+    if (queue.region.compaction->to_bytes > 0)
+        job_index_invalidate(&queue.index[to]);
     if (queue.region.compaction->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
         le64_put(due_word(to), here_us);
 }
@@ -73,7 +78,7 @@ static uint32_t earliest_block(void)
 static struct jobs_step_input load_view(uint32_t block)
 {
     struct jobs_step_input view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
-                             .now_us = queue.now_us, .started_us = queue.started_us};
+                             .now_us = queue.now_us, .started_us = queue.started_us, .index = queue.has_indexes ? &queue.index[block] : NULL};
     memcpy(&view.head, queue.region.bytes + JOBS_HEADER_AT, sizeof view.head);
     return view;
 }
@@ -84,6 +89,7 @@ static void store(uint32_t block)
         const struct dict_block_write *one = &queue.change.block.store[i];
         memcpy(region_block(&queue.region, block) + one->at, one->data, one->bytes);
     }
+    jobs_update_index(&queue.index[block], &queue.change);
     le64_put(due_word(block), queue.change.due_us);
     if (queue.change.has_head)
         memcpy(queue.region.bytes + JOBS_HEADER_AT, &queue.change.head, sizeof queue.change.head);
@@ -199,11 +205,12 @@ static void test_matches_the_model(void **state)
     for (uint64_t seed = 1; seed <= 3; seed++) {
         struct rng rng = {seed};
         open_queue();
+        queue.has_indexes = seed > 1;
         random_put(&rng);
         for (uint32_t i = 0; i < STEPS && queue.last < JOBS_MAX - 1; i++) {
             uint32_t what = rng_below(&rng, 10);
             queue.now_us += 1 + rng_below(&rng, 2000);
-            if (what < 3)
+            if (what < 3 || (seed == 3 && i % 10000 < 1000)) /* A backlog has more jobs than an index. */
                 random_put(&rng);
             else if (what < 6)
                 random_take(&rng);

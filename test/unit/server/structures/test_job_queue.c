@@ -3,6 +3,7 @@
 #include "fixture.h"
 
 #include <sched.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "server/structures/job_queue.h"
@@ -100,6 +101,8 @@ static void each_job_is_taken_once(void **state)
     fixture_open(fixture);
     shared.at = (struct structure_ref){.length = REGION_BYTES, .kind = DICTIONARY_QUEUE};
     shared.node.segment = fixture->segment;
+    shared.node.job_caches = job_queue_create_caches(SEGMENT_BYTES);
+    assert_non_null(shared.node.job_caches);
     assert_int_equal(txn_sessions_open(&shared.node.sessions, shared.node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &shared.node, .may_sleep = true};
     for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
@@ -118,6 +121,7 @@ static void each_job_is_taken_once(void **state)
             assert_int_equal(pthread_join(thread[i], NULL), 0);
     }
     txn_sessions_close(shared.node.sessions);
+    free(shared.node.job_caches);
 }
 
 int main(void)
