@@ -11,6 +11,7 @@
 #define US_PER_MS 1000u
 #define CACHE_LINE_BYTES 64u
 #define PREFETCHED_LINES 3u /* Cache lines to prefetch per entry; most entries fit into these. */
+#define PREFETCHED_BYTES_MAX 1280u /* The CPU prefetches the remainder of a longer entry by itself. */
 #define GOLDEN_RATIO_32 0x9e3779b9u /* 2^32 divided by the golden ratio. Its multiples are spread evenly modulo 2^32. */
 
 /* ---- the region ---- */
@@ -263,8 +264,8 @@ static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_hea
     entry->value = (struct dict_value){entry_type(header), header->value_bytes, key + header->key_bytes};
 }
 
-enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
-                          struct dict_entry *entry)
+__attribute__((flatten)) enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes,
+                                                   uint64_t now_ms, struct dict_entry *entry)
 {
     struct block_header header;
     struct search_result found;
@@ -295,11 +296,23 @@ void dict_prefetch_chain(const uint8_t *block, uint64_t hash)
     __builtin_prefetch(block + chain_offset(hash));
 }
 
-void dict_prefetch_entry(const uint8_t *block, uint64_t hash)
+uint32_t dict_prefetch_entry(const uint8_t *block, uint64_t hash)
 {
-    const uint8_t *entry = block + load_link(block, chain_offset(hash)) * UNIT;
+    uint32_t offset = load_link(block, chain_offset(hash)) % UNITS_END * UNIT;
     for (uint32_t line = 0; line < PREFETCHED_LINES; line++) /* Prefetching past the block is harmless. */
-        __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
+        __builtin_prefetch(block + offset + line * CACHE_LINE_BYTES);
+    return offset;
+}
+
+void dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset)
+{
+    if (entry_offset == 0)
+        return;
+    uint32_t next = load_link(block, entry_offset) * UNIT, bytes = load_link(block, entry_offset + (uint32_t)offsetof(struct entry_header, units)) * UNIT;
+    for (uint32_t at = PREFETCHED_LINES * CACHE_LINE_BYTES; at < bytes && at < PREFETCHED_BYTES_MAX; at += CACHE_LINE_BYTES)
+        __builtin_prefetch(block + entry_offset + at);
+    for (uint32_t line = 0; line < PREFETCHED_LINES; line++)
+        __builtin_prefetch(block + next + line * CACHE_LINE_BYTES);
 }
 
 enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg)
@@ -594,6 +607,15 @@ __attribute__((flatten)) enum dict_status dict_eval_step(const uint8_t *block, u
                                                          struct dict_change *change, struct dict_step_result *result)
 {
     return eval_step(block, generation, step, now_us, change, result, block);
+}
+
+/* The compiler drops the code for all options that are constant here. */
+__attribute__((flatten)) enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                                               struct dict_change *change, struct dict_step_result *result)
+{
+    const struct dict_step plain = {.kind = step->kind == DICT_PUT ? DICT_PUT : DICT_ADD, .key = step->key, .key_bytes = step->key_bytes, .hash = step->hash,
+                                    .value = step->value, .expire_ms = step->expire_ms};
+    return eval_step(block, generation, &plain, now_us, change, result, block);
 }
 
 enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first, const struct dict_step *step, uint64_t now_us,

@@ -211,7 +211,7 @@ static inline uint64_t dict_table_end(const struct dict *dict)
  *  out of date. */
 static inline uint32_t dict_block_of_slot(const struct dict *dict, uint32_t slot, uint32_t word)
 {
-    return word ? word - 1 : (uint32_t)((uint64_t)slot * dict->initial / dict->slots);
+    return word ? word - 1 : (uint32_t)((uint64_t)slot * dict->initial >> __builtin_ctz(dict->slots));
 }
 
 /** Returns the offset of a block in the region. */
@@ -268,9 +268,11 @@ static inline bool dict_entry_has_prefix(const struct dict_entry *entry, const u
 MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
                                      struct dict_entry *entry);
 
-/** Prefetch a key's chain head and, once that has arrived, the chain's first entry. The block may change concurrently. */
+/** The stages of prefetching a key. Each reads what the one before has prefetched: the chain's head; the start of its first entry, whose offset in the block
+ *  is returned; and the remainder of that entry, with the start of the next. The block may change concurrently. */
 void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
-void dict_prefetch_entry(const uint8_t *block, uint64_t hash);
+uint32_t dict_prefetch_entry(const uint8_t *block, uint64_t hash);
+void dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset);
 
 /** Callback for dict_for_each(), called for each unexpired entry of a block with the hash of its key. */
 typedef void dict_entry_visitor(void *arg, uint64_t hash, const struct dict_entry *entry);
@@ -379,6 +381,10 @@ struct dict_change {
 /** Computes the changes and the result of a step, without modifying the block. `generation` is dict.generation. */
 MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
                                            struct dict_change *change, struct dict_step_result *result);
+
+/** Like dict_eval_step(), but faster, for a PUT or ADD without conditions. It reads only the step's kind, key, hash, value and expire_ms. */
+MUST_CHECK enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                                 struct dict_change *change, struct dict_step_result *result);
 
 /** Sets result->allowed and retry_ms to what an ALLOW step would decide, and result->remaining to the calls that are allowed without that step. `state` is
  *  the key's value, of type DICT_LIMIT, or NULL if the key is absent. */

@@ -37,8 +37,12 @@ uint64_t siphash_1_3(uint64_t key_low, uint64_t key_high, const void *data, size
     for (; at < words_end; at += 8)
         absorb_word(v, le64_get(at));
     uint64_t last = (uint64_t)bytes << 56;
-    for (size_t i = 0; i < bytes % 8; i++)
-        last |= (uint64_t)at[i] << 8 * i;
+    if (bytes < 8) {
+        for (size_t i = 0; i < bytes; i++)
+            last |= (uint64_t)at[i] << 8 * i;
+    } else if (bytes % 8 != 0) { /* Load the last eight bytes, and drop those that were absorbed already. */
+        last |= le64_get(at + bytes % 8 - 8) >> (64 - 8 * (bytes % 8));
+    }
     absorb_word(v, last);
     v[2] ^= 0xff;
     sip_round(v);

@@ -20,6 +20,7 @@
 #define STALL_NS 100000000u           /* A partial frame that stalls this long may be dropped when buffers are low. */
 #define REMAINDER_BYTES_MAX 16384u               /* Do not wait for the remainder of longer requests; it arrives too late. */
 #define DECODE_AHEAD DICT_FAST_PATH_MAX            /* Requests decoded ahead of execution. */
+#define DECLINES_MAX 2u /* The fast path looks up all remaining keys at each attempt, so a batch stops trying after this many failures in a row. */
 
 /** Returns the maximum frame size, which is small until the client has sent Hello. */
 static uint64_t frame_limit(const struct conn *conn)
@@ -224,7 +225,7 @@ static unsigned run_key_requests(struct conn *conn, const struct request *reques
     unsigned done = dict_fast_path_execute(&io->executor, requests, keys, count, &reply);
     if (done == 0)
         return 0;
-    time_slice_charge(io, (uint64_t)done * TIME_SLICE_REQUEST_BYTES);
+    time_slice_charge(io, (uint64_t)done * TIME_SLICE_KEY_BYTES);
     if (reply.position != UINT64_MAX)
         conn_set_reply_position(conn, (size_t)(reply.at - io->out) - io->out_used, reply.position);
     io->out_used = (size_t)(reply.at - io->out);
@@ -240,6 +241,28 @@ static bool run_general_request(struct conn *conn, struct request *request)
     return conn_execute(conn, request, NULL);
 }
 
+/** Executes the decoded requests until one must wait. Returns the number executed. */
+static ALWAYS_INLINE unsigned run_decoded_batch(struct conn *conn, struct decoded_batch *batch, unsigned count)
+{
+    unsigned done = 0, declines = 0; /* consecutive requests that the fast path for dictionaries has declined */
+    bool is_declined = false;        /* it has just stopped at the next request */
+    do {
+        struct request *request = &batch->request[done];
+        unsigned executed = 0;
+        if (!request->has_key) {
+            executed = run_short_requests(conn, request, count - done);
+        } else if (!is_declined && declines < DECLINES_MAX) {
+            executed = run_key_requests(conn, request, &batch->key[done], count - done);
+            declines = executed ? 0 : declines + 1;
+        }
+        is_declined = executed && request->has_key;
+        if (!executed && !run_general_request(conn, request))
+            break;
+        done += executed ? executed : 1;
+    } while (done < count && conn_may_execute(conn));
+    return done;
+}
+
 /** Executes frames until the input ends or a request must wait. Returns the number of bytes consumed. Decodes several requests ahead so
  *  that their memory is prefetched, because cache misses dominate the cost at random addresses. */
 static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
@@ -253,19 +276,11 @@ static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t coun
             reject_bad_frame(conn, bytes + done, count - done);
             break;
         }
-        struct request *request = batch.request, *end = request + found;
-        bool keys_declined = false; /* the dictionary fast path declined a request, and would do so again */
-        do {
-            unsigned executed = run_short_requests(conn, request, (unsigned)(end - request));
-            if (!executed && request->has_key && !keys_declined) {
-                executed = run_key_requests(conn, request, batch.key + (request - batch.request), (unsigned)(end - request));
-                keys_declined = !executed;
-            }
-            if (!executed && !run_general_request(conn, request))
-                return done;
-            request += executed ? executed : 1;
-            done = (size_t)(request[-1].end - bytes);
-        } while (request < end && conn_may_execute(conn));
+        unsigned executed = run_decoded_batch(conn, &batch, found);
+        if (executed > 0)
+            done = (size_t)(batch.request[executed - 1].end - bytes);
+        if (executed < found)
+            break;
     }
     return done;
 }

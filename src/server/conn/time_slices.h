@@ -13,8 +13,8 @@
 
 #define TIME_SLICE_BYTES (512u << 10)  /* Length of a slice: under a millisecond even with TLS, but more than one receive, so that requests also run. */
 #define TIME_SLICE_EVENT_BYTES 2048u /* Cost of an event, in bytes transferred. */
-#define TIME_SLICE_REQUEST_BYTES 2048u /* Cost of a request other than a short read or write. */
-
+#define TIME_SLICE_KEY_BYTES 256u /* Cost of a request on the fast path for dictionaries. */
+#define TIME_SLICE_REQUEST_BYTES 2048u /* Cost of a request on the general path. */
 
 /** Initializes time slicing. `serve` runs the pending work of a queued connection, and may free it. */
 void time_slice_init(struct io_thread *io, void (*serve)(struct conn *conn));

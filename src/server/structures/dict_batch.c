@@ -129,7 +129,7 @@ enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_
 
 /* ---- changes ---- */
 
-/** Returns false, having changed nothing, unless this is a plain change of one block on a node that records no changes. */
+/** Returns false, having changed nothing, unless this is a plain change of one block. */
 static bool try_fast_change(const struct dict_batch *batch, const struct dict_step *step, bool *found)
 {
     const struct executor *executor = batch->executor;

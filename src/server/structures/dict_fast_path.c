@@ -12,8 +12,10 @@
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
+#include "storage/segment/stripe_stamp.h"
 #include "storage/segment/txn/fast_step.h"
 
+#define NO_SESSION UINT32_MAX
 #define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
 
 _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT == (int)DICT_TEXT && (int)WIRE_VALUE_INTEGER == (int)DICT_INTEGER &&
@@ -23,258 +25,332 @@ _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT ==
 
 /** A dictionary or log, with its header as read at the start of the batch. */
 struct batch_target {
-    struct structure_ref structure;
+    struct wire_part part;
+    bool is_log;
+    bool may_read, may_write;   /* The client's rights. Both are false if the header could not be read. */
+    bool has_time;
+    uint64_t offset;            /* Start of the region in the segment. */
+    struct stripe_stamp stamp;  /* Validates the header and the clock. */
     struct dict dict;
-    struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header. */
-    const uint8_t *region;           /* The region's bytes in the segment. */
-    bool may_read, may_write;        /* The client's rights. Both are false if the header could not be read. */
+    struct structure_time time; /* Valid if has_time. It is later than any reply that the client saw before it sent this batch. */
 };
 
-/** Location of one request's key. */
+/** Location of one request's key. Offsets are relative to the segment. */
 struct key_location {
+    struct batch_target *target;
     uint64_t hash;
-    const uint8_t *block;            /* NULL if the lookup failed. */
-    uint64_t offset;                 /* Offset of the block in the segment. */
-    uint64_t slot_offset;            /* Offset of the key's hash table slot in the segment. Not set for a log. */
-    const uint8_t *region;
-    uint32_t generation;             /* The dictionary's generation. */
-    struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header and the hash table slot. */
+    uint64_t slot_offset;           /* The key's word in the slot table. For a log, the header. */
+    struct stripe_stamp slot_stamp; /* Validates that word. */
+    uint64_t block_offset;
+    uint32_t slot;
+    uint32_t entry_offset;          /* Where prefetching found the first entry of the key's chain in the block, or 0. */
 };
 
 struct batch {
     const struct executor *executor;
     const struct caller *caller;
-    struct structure_time time;     /* Latest clock reading. It is later than any reply the client saw before it sent this batch. */
-    const uint8_t *time_region;     /* The region whose clock was read, or NULL. */
-    uint32_t session;               /* Session whose activity was last recorded, or UINT32_MAX. */
-    uint32_t gets, changes;         /* Number of requests executed. */
-    uint64_t read_bytes, written_bytes;
+    struct segment *segment;
+    struct segment_mapping mapping;
     struct dict_read_bitmap *reads; /* The node's read bitmaps, or NULL if no request is for a cache. */
-    struct batch_target target;
+    uint32_t session;               /* The session that this thread has locked, or NO_SESSION. */
+    uint32_t session_changes;       /* Value of `changes` when it was locked. */
+    uint32_t gets, changes;         /* Number of requests executed. */
+    uint32_t target_count;
+    uint64_t read_bytes, written_bytes;
+    struct batch_target *targets;   /* One for each region that the requests name. */
 };
 
 /* ---- lookup and prefetch ---- */
 
-/** Loads the header and the client's rights for a request's region. Most requests in a batch use the same region. */
-static __attribute__((noinline)) void load_structure(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
+/** Reads a region's header into *target. Returns false if it is invalid or being changed, or if its layout is unusual. */
+static bool load_header(const struct batch *batch, struct batch_target *target, uint8_t header[DICT_HEADER_BYTES])
 {
     const struct node *node = batch->executor->node;
-    struct batch_target *target = &batch->target;
-    const struct rights *rights = batch->caller->rights;
-    uint8_t header[DICT_HEADER_BYTES];
+    const struct structure_ref structure = {target->offset, target->part.length, target->part.id, target->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN};
     struct err err;
-    *target = (struct batch_target){.structure = {part->address - node->base, part->length, part->id, kind}};
-    if (target->structure.offset >= node->size || part->length > node->size - target->structure.offset || part->length < DICT_CLOCK_END ||
+    if (structure.offset >= node->size || structure.length > node->size - structure.offset || structure.length < DICT_CLOCK_END ||
         node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
-        return;
-    if (rights && directory_guard_is_near(node, part->address + part->length) && directory_guard_applies(node, batch->caller))
-        return;
-    const uint8_t *bytes = segment_look(node->segment, &target->seq_check, target->structure.offset, DICT_CLOCK_END);
-    if (!bytes)
-        return;
-    memcpy(header, bytes, sizeof header);
-    if (!segment_stood_still(node->segment, &target->seq_check) || dict_lookup_parse_header(&target->structure, header, &target->dict, &err) != MCOMP_OK)
-        return;
-    target->region = bytes;
+        return false;
+    /* A stamp covers one stripe, so neither the header nor a word of the table nor a block may span two. */
+    if (structure.offset % STRIPE_BYTES + DICT_CLOCK_END > STRIPE_BYTES || structure.offset % DICT_WORD_BYTES != 0 ||
+        !stripe_stamp_take(&target->stamp, batch->mapping.stripes, structure.offset))
+        return false;
+    memcpy(header, batch->mapping.bytes + structure.offset, DICT_HEADER_BYTES);
+    return stripe_stamp_is_current(&target->stamp) && dict_lookup_parse_header(&structure, header, &target->dict, &err) == MCOMP_OK &&
+           (structure.offset + target->dict.first) % STRIPE_BYTES == 0;
+}
+_Static_assert(DICT_BLOCK_BYTES == STRIPE_BYTES, "a block is one stripe");
+
+/** Adds a region to the batch, and loads its header and the client's rights. */
+static struct batch_target *add_target(struct batch *batch, const struct wire_part *part, bool is_log)
+{
+    const struct node *node = batch->executor->node;
+    const struct rights *rights = batch->caller->rights;
+    struct batch_target *target = &batch->targets[batch->target_count++];
+    uint64_t from = part->address, to = from + part->length;
+    uint8_t header[DICT_HEADER_BYTES];
+    *target = (struct batch_target){.part = *part, .is_log = is_log, .offset = from - node->base};
+    if (!load_header(batch, target, header) || (rights && directory_guard_is_near(node, to) && directory_guard_applies(node, batch->caller)))
+        return target;
     if (target->dict.cache)
         batch->reads = node->cache_reads;
-    uint64_t from = part->address, to = from + part->length;
     const struct name_access access = batch->caller->has_patterns ? name_rights_get_access(node, batch->caller, from) : (struct name_access){0};
     target->may_read = !rights || name_access_covers(&access, false, from, to) || rights_cover_range(rights, false, from, to);
     if (!target->may_read)
-        return;
+        return target;
     target->may_write = !rights || name_access_covers(&access, true, from, to) || rights_cover_range(rights, true, from, to);
-    bool is_longest = structure_table_register(node->structures, target->dict.id, target->structure.offset, target->structure.length);
+    bool is_longest = structure_table_register(node->structures, target->dict.id, target->offset, part->length);
     target->may_write &= !dict_is_sealed(header);
-    target->may_write &= (target->structure.offset + target->dict.first) % DICT_BLOCK_BYTES == 0; /* A damaged header can make a block span two stripes. */
-    target->may_write &= is_longest || kind != DICTIONARY_LOG; /* If the log has grown, the general path reports that. */
+    target->may_write &= is_longest || !is_log; /* If the log has grown, the general path reports that. */
+    return target;
 }
 
-/** Locates a log's current block, as given by its header. */
-static void locate_log_block(const struct batch *batch, struct key_location *location)
+static inline bool is_target_of(const struct batch_target *target, const struct wire_key_request *key)
 {
-    const struct batch_target *target = &batch->target;
-    uint64_t block = dict_block_offset(&target->dict, target->dict.current);
-    location->seq_check = target->seq_check;
-    location->offset = target->structure.offset + block;
-    location->block = target->region + block;
+    return target->part.address == key->part.address && target->part.id == key->part.id && target->part.length == key->part.length &&
+           target->is_log == (key->kind == WIRE_STEP_APPEND);
 }
 
-/** Finds the block of a key, and prefetches the head of its chain. */
-static void locate_key(struct batch *batch, const struct wire_key_request *key, struct key_location *location)
+static __attribute__((noinline)) struct batch_target *find_or_add_target(struct batch *batch, const struct wire_key_request *key)
 {
-    const struct segment *segment = batch->executor->node->segment;
-    struct batch_target *target = &batch->target;
+    for (uint32_t i = 0; i < batch->target_count; i++)
+        if (is_target_of(&batch->targets[i], key))
+            return &batch->targets[i];
+    return add_target(batch, &key->part, key->kind == WIRE_STEP_APPEND);
+}
+
+/** Checks a request, hashes its key, and prefetches its word of the slot table. Returns false if the request needs the general path. */
+static bool locate_slot(const struct batch *batch, struct batch_target *target, const struct wire_key_request *key, struct key_location *location)
+{
+    if (key->kind == WIRE_STEP_GET ? !target->may_read
+                                   : !target->may_write || key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX)
+        return false;
+    location->target = target;
+    location->slot_offset = target->offset;
+    if (target->is_log)
+        return true;
+    if (key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+        return false;
+    location->hash = dict_hash(&target->dict, key->key, key->key_bytes);
+    location->slot = dict_slot(&target->dict, location->hash);
+    location->slot_offset += dict_slot_offset(location->slot);
+    __builtin_prefetch(batch->mapping.bytes + location->slot_offset);
+    return true;
+}
+
+/** Finds the block of a key, or a log's current block, and prefetches it. Returns false if the table is being changed or is damaged. */
+static bool locate_block(const struct batch *batch, struct key_location *location)
+{
+    const struct batch_target *target = location->target;
     const struct dict *dict = &target->dict;
-    enum dictionary_kind kind = key->kind == WIRE_STEP_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
-    location->block = NULL;
-    if (target->structure.offset != key->part.address - batch->executor->node->base || target->structure.id != key->part.id ||
-        target->structure.length != key->part.length || target->structure.kind != kind)
-        load_structure(batch, &key->part, kind);
-    location->region = target->region;
-    if (kind == DICTIONARY_LOG && target->may_write)
-        locate_log_block(batch, location);
-    if (kind == DICTIONARY_LOG)
-        return;
-    if (!(key->kind == WIRE_STEP_GET ? target->may_read : target->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
-        return;
-    location->hash = dict_hash(dict, key->key, key->key_bytes);
-    location->generation = dict->generation;
-    location->seq_check = target->seq_check;
-    uint32_t slot = dict_slot(dict, location->hash);
-    uint64_t word = location->slot_offset = target->structure.offset + dict_slot_offset(slot);
-    if (word / DICT_BLOCK_BYTES != target->structure.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->seq_check, word, DICT_WORD_BYTES))
-        return;
-    uint32_t block = dict_block_of_slot(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
-    atomic_signal_fence(memory_order_seq_cst); /* The table slot may change, so the compiler must not load it again. */
+    uint32_t block = dict->current;
+    if (!stripe_stamp_take(&location->slot_stamp, batch->mapping.stripes, location->slot_offset))
+        return false;
+    if (!target->is_log)
+        block = dict_block_of_slot(dict, location->slot, le32_get(batch->mapping.bytes + location->slot_offset));
+    atomic_signal_fence(memory_order_seq_cst); /* The table's word may change, so the compiler must not load it again. */
     if (block >= dict->used)
-        return;
-    location->offset = target->structure.offset + dict_block_offset(dict, block);
-    location->block = target->region + dict_block_offset(dict, block);
-    if (key->kind == WIRE_STEP_GET)
-        segment_prefetch(segment, location->offset);
-    else
-        segment_prefetch_write(segment, location->offset);
-    dict_prefetch_chain(location->block, location->hash);
+        return false;
+    location->block_offset = target->offset + dict_block_offset(dict, block);
+    __builtin_prefetch(batch->mapping.bytes + location->block_offset);
+    __builtin_prefetch(&batch->mapping.stripes[location->block_offset >> STRIPE_SHIFT]);
+    if (!target->is_log)
+        dict_prefetch_chain(batch->mapping.bytes + location->block_offset, location->hash);
+    return true;
 }
 
-/** Locates and prefetches the keys of the leading requests that have one. Returns the number of these requests. */
-static unsigned prefetch_batch(struct batch *batch, const struct request *requests, const struct wire_key_request *keys, unsigned count,
-                               struct key_location *locations)
+/** Locates the keys of the leading requests that may take the fast path, and returns their number. Each pass reads what the one before has prefetched, so
+ *  the cache misses of all requests overlap. */
+static unsigned locate_keys(struct batch *batch, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+                            struct key_location *locations)
 {
-    unsigned found = 0;
-    for (; found < count && requests[found].has_key; found++)
-        locate_key(batch, &keys[found], &locations[found]);
-    for (unsigned i = 0; i < found; i++)
-        if (locations[i].block && keys[i].kind != WIRE_STEP_APPEND)
-            dict_prefetch_entry(locations[i].block, locations[i].hash);
+    struct batch_target *target = NULL;
+    unsigned hashed = 0, found = 0;
+    for (; hashed < count && requests[hashed].has_key; hashed++) {
+        if (!target || !is_target_of(target, &keys[hashed]))
+            target = find_or_add_target(batch, &keys[hashed]);
+        if (!locate_slot(batch, target, &keys[hashed], &locations[hashed]))
+            break;
+    }
+    while (found < hashed && locate_block(batch, &locations[found]))
+        found++;
+    for (unsigned i = 0; i < found; i++) {
+        struct key_location *location = &locations[i];
+        location->entry_offset = keys[i].kind == WIRE_STEP_APPEND ? 0 : dict_prefetch_entry(batch->mapping.bytes + location->block_offset, location->hash);
+        if (keys[i].kind != WIRE_STEP_GET)
+            __builtin_prefetch(&batch->mapping.writes[(location->block_offset + location->entry_offset) / PAGE_BYTES], 1);
+    }
     return found;
+}
+
+/** Returns true if the header and the key's word of the table are unchanged since the lookup, so that the block is still the right one. */
+static inline bool is_location_current(const struct key_location *location)
+{
+    return stripe_stamp_is_current(&location->target->stamp) && stripe_stamp_is_current(&location->slot_stamp);
 }
 
 /* ---- execution: a function that returns false has done nothing, and leaves the request to execute() ---- */
 
-static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
+/** Sets target->time to the time of the dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
+static __attribute__((noinline)) bool load_clock(const struct batch *batch, struct batch_target *target)
 {
     struct dict_clock clock;
-    if (key->kind == WIRE_STEP_APPEND) {
-        batch->time = (struct structure_time){.now_us = system_wall_us()};
+    if (target->is_log) {
+        target->time = (struct structure_time){.now_us = system_wall_us()};
     } else {
-        memcpy(&clock, location->region + DICT_CLOCK_AT, sizeof clock);
-        if (!segment_stood_still(batch->executor->node->segment, &location->seq_check))
+        memcpy(&clock, batch->mapping.bytes + target->offset + DICT_CLOCK_AT, sizeof clock);
+        if (!stripe_stamp_is_current(&target->stamp))
             return false;
-        batch->time = structure_time_of(&clock);
+        target->time = structure_time_of(&clock);
     }
-    batch->time_region = location->region;
+    target->has_time = true;
     return true;
 }
 
-/** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
-static inline bool read_clock(struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
+static inline bool read_clock(const struct batch *batch, struct batch_target *target)
 {
-    return batch->time_region == location->region || load_clock(batch, key, location);
+    return target->has_time || load_clock(batch, target);
 }
 
-static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location, uint8_t **out)
+static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key, const struct key_location *location,
+                        uint8_t **out)
 {
-    const struct segment *segment = batch->executor->node->segment;
+    const uint8_t *block = batch->mapping.bytes + location->block_offset;
+    struct batch_target *target = location->target;
+    struct stripe_stamp stamp;
     struct dict_entry entry;
     struct wire_dict_entry found;
-    if (!segment_look(segment, &location->seq_check, location->offset, DICT_BLOCK_BYTES))
+    if (!stripe_stamp_take(&stamp, batch->mapping.stripes, location->block_offset))
         return false;
-    enum dict_status status = dict_get(location->block, location->generation, location->hash, key->key, key->key_bytes, 0, &entry);
+    enum dict_status status = dict_get(block, target->dict.generation, location->hash, key->key, key->key_bytes, 0, &entry);
     if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* Rate limiters and long values need the general path. */
         return false;
     if (status == DICT_DONE)
         found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
-    if (status == DICT_DONE && entry.expiry_ms) { /* Most entries never expire, and need no clock. */
-        if (!read_clock(batch, key, location))
+    if (status == DICT_DONE && entry.expiry_ms) { /* Entries that never expire need no clock. */
+        if (!read_clock(batch, target))
             return false;
-        uint64_t now_ms = batch->time.now_us / 1000;
+        uint64_t now_ms = target->time.now_us / 1000;
         found.left_ms = entry.expiry_ms - now_ms;
         status = entry.expiry_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
     uint8_t *end = wire_put_get_response(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
-    if (!segment_stood_still(segment, &location->seq_check))
+    if (!stripe_stamp_is_current(&stamp) || !is_location_current(location))
         return false;
-    if (__builtin_expect(batch->reads && status == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
-        dict_reads_mark(&batch->reads[location->offset / DICT_BLOCK_BYTES], location->block, entry.key);
+    if (batch->reads && status == DICT_DONE) /* Marking an entry that is not in a cache is harmless. */
+        dict_reads_mark(&batch->reads[location->block_offset / DICT_BLOCK_BYTES], block, entry.key);
     batch->gets++;
     batch->read_bytes += (uint64_t)(end - *out);
     *out = end;
     return true;
 }
 
-/** Evaluates a put or add, stores the changes and records the result. The block must be locked. */
-static bool execute_change(const struct batch *batch, const struct fast_step *change, const struct wire_key_request *key, const struct key_location *location,
-                           uint8_t *record)
+/** Commits the writes to a block, which the step has locked. */
+static inline void commit_writes(const struct fast_step *step, const struct wire_key_request *key, const struct key_location *location,
+                                 const struct dict_block_write *writes, uint32_t count, const uint8_t *record)
 {
-    const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
-                                   .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
     struct step_store stores[FAST_STORES_MAX];
-    struct dict_change changes;
-    struct dict_step_result answer;
-    if (!segment_stood_still(change->segment, &location->seq_check) || /* The key may have moved to another block. */
-        dict_eval_step(location->block, location->generation, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.released.id)
+    for (uint32_t i = 0; i < count; i++)
+        stores[i] = (struct step_store){location->block_offset + writes[i].at, writes[i].bytes, writes[i].data};
+    fast_step_commit(step, &key->lane, stores, count, record);
+}
+_Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && EVENTS_STORES <= FAST_STORES_MAX && sizeof(struct dict_change) <= FAST_STORE_BYTES_MAX &&
+                   WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES, "a fast step holds all stores and the result");
+
+/** Evaluates a put or add, commits it, and encodes its result into `record`. The block must be locked. */
+static bool execute_put_or_add(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key,
+                               const struct key_location *location, uint8_t *record)
+{
+    const struct batch_target *target = location->target;
+    const struct dict_step put = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
+                                  .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
+    struct dict_change change;
+    struct dict_step_result result;
+    if (dict_eval_plain_step(batch->mapping.bytes + location->block_offset, target->dict.generation, &put, target->time.now_us, &change, &result) !=
+            DICT_DONE || result.released.id)
         return false;
-    for (uint32_t i = 0; i < changes.store_count; i++)
-        stores[i] = (struct step_store){location->offset + changes.store[i].at, changes.store[i].bytes, changes.store[i].data};
-    wire_put_key_record(record, answer.found, answer.version, (enum wire_value_type)answer.value.type, answer.has_value ? answer.value.data : NULL);
-    fast_step_commit(change, &key->lane, stores, changes.store_count, record);
+    wire_put_key_record(record, result.found, result.version, (enum wire_value_type)result.value.type, result.has_value ? result.value.data : NULL);
+    commit_writes(step, key, location, change.store, change.store_count, record);
     return true;
 }
-_Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES, "all of it fits");
 
-static bool execute_append(const struct batch *batch, const struct fast_step *change, const struct wire_key_request *key, const struct key_location *location,
+/** Like execute_put_or_add(), for an append to a log. */
+static bool execute_append(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key, const struct key_location *location,
                            uint8_t *record)
 {
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
-    struct step_store stores[FAST_STORES_MAX];
-    struct events_change changes;
-    if (!segment_stood_still(change->segment, &location->seq_check) || /* The log may have advanced to another block. */
-        events_append(location->block, &value, batch->time.now_us / 1000, &changes) != DICT_DONE)
+    struct events_change change;
+    if (events_append(batch->mapping.bytes + location->block_offset, &value, location->target->time.now_us / 1000, &change) != DICT_DONE)
         return false;
-    uint32_t count = 0;
-    for (; count < EVENTS_STORES && changes.store[count].bytes > 0; count++)
-        stores[count] = (struct step_store){location->offset + changes.store[count].at, changes.store[count].bytes, changes.store[count].data};
-    wire_put_append_record(record, changes.number);
-    fast_step_commit(change, &key->lane, stores, count, record);
+    wire_put_append_record(record, change.number);
+    commit_writes(step, key, location, change.store, EVENTS_STORES - (value.bytes == 0), record); /* The last store is the value. */
     return true;
 }
-_Static_assert(EVENTS_STORES <= FAST_STORES_MAX, "all of it fits");
 
-static bool change_in_session(struct batch *batch, const struct wire_key_request *key, const struct key_location *location, uint8_t *record)
+static void unlock_session(struct batch *batch)
 {
-    const struct executor *executor = batch->executor;
-    struct txn_sessions *sessions = executor->node->sessions;
-    struct fast_step fast_step;
-    if (!txn_sessions_starts_new(sessions, &key->lane, batch->caller->owner) ||
-        !fast_step_begin(&fast_step, executor->node->segment, executor->writer, location->offset))
-        return false;
-    bool done = (key->kind == WIRE_STEP_APPEND ? execute_append : execute_change)(batch, &fast_step, key, location, record);
-    fast_step_end(&fast_step);
-    if (done && batch->session != key->lane.session)
-        txn_sessions_touch(sessions, batch->session = key->lane.session, batch->caller->connection, true);
-    return done;
+    if (batch->session == NO_SESSION)
+        return;
+    if (batch->changes > batch->session_changes)
+        txn_sessions_touch(batch->executor->node->sessions, batch->session, batch->caller->connection, true);
+    segment_session_unlock(batch->segment, batch->session);
+    batch->session = NO_SESSION;
 }
 
-static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location,
-                              uint8_t **out)
+/** Locks a session in place of the current one. It stays locked for the following requests, which mostly use its other lanes. Returns false if it is busy,
+ *  or if the client may not start transactions in it. */
+static __attribute__((noinline)) bool switch_session(struct batch *batch, uint32_t session)
 {
-    struct segment *segment = batch->executor->node->segment;
+    const struct txn_sessions *sessions = batch->executor->node->sessions;
+    unlock_session(batch);
+    if (!txn_sessions_has_session(sessions, session) || !segment_session_lock_try(batch->segment, session))
+        return false;
+    if (!txn_sessions_accepts_new(sessions, session, batch->caller->owner)) {
+        segment_session_unlock(batch->segment, session);
+        return false;
+    }
+    batch->session = session;
+    batch->session_changes = batch->changes;
+    return true;
+}
+
+static bool execute_change(struct batch *batch, const struct request *request, const struct wire_key_request *key, const struct key_location *location,
+                           uint8_t **out)
+{
+    struct batch_target *target = location->target;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
-    if (!read_clock(batch, key, location) || (key->expire_ms != 0 && batch->time.is_stale))
+    struct fast_step step;
+    if (!read_clock(batch, target) || (key->expire_ms != 0 && target->time.is_stale))
         return false;
-    if (key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX ||
-        !txn_sessions_has_session(batch->executor->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
+    bool has_session = batch->session != NO_SESSION && batch->session == key->lane.session;
+    if (!(has_session || switch_session(batch, key->lane.session)) || !fast_step_is_new(batch->segment, &key->lane) ||
+        !fast_step_begin(&step, batch->segment, batch->executor->writer, location->block_offset))
         return false;
-    bool done = change_in_session(batch, key, location, record);
-    segment_session_unlock(segment, key->lane.session);
-    if (!done)
+    bool is_done = is_location_current(location) && (target->is_log ? execute_append : execute_put_or_add)(batch, &step, key, location, record);
+    fast_step_end(&step);
+    if (!is_done)
         return false;
     batch->changes++;
     batch->written_bytes += key->kind == WIRE_STEP_PUT ? key->key_bytes + key->value_bytes : key->value_bytes;
     *out = wire_put_step_response(*out, request->body, key->id_bytes, record);
     return true;
+}
+
+/** Executes requests until one is declined, and returns their number. */
+static unsigned execute_requests(struct batch *batch, const struct request *requests, const struct wire_key_request *keys,
+                                 const struct key_location *locations, unsigned count, struct reply *reply)
+{
+    uint8_t *out = reply->at;
+    unsigned done = 0;
+    for (; done < count && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
+        if (done + 1 < count)
+            dict_prefetch_remainder(batch->mapping.bytes + locations[done + 1].block_offset, locations[done + 1].entry_offset);
+        if (!(keys[done].kind == WIRE_STEP_GET ? execute_get : execute_change)(batch, &requests[done], &keys[done], &locations[done], &out))
+            break;
+    }
+    unlock_session(batch);
+    reply->at = out;
+    return done;
 }
 
 /** Updates the same statistics as execute(). */
@@ -293,22 +369,12 @@ static void update_stats(const struct batch *batch)
     }
 }
 
-/** Returns the number of leading requests that may run on a node with a journal: the gets, unless the journal is failing. */
-static unsigned count_journaled_requests(const struct node *node, const struct wire_key_request *keys, unsigned count)
-{
-    unsigned gets = 0;
-    while (gets < count && keys[gets].kind == WIRE_STEP_GET)
-        gets++;
-    return gets > 0 && journal_writer_refuses_changes(node->journal) ? 0 : gets;
-}
-
 /** Returns the journal position of the last change to the headers, slots and blocks that `count` gets have read. Call it after the gets. */
-static __attribute__((noinline)) uint64_t journal_position(const struct node *node, const struct wire_key_request *keys, const struct key_location *locations,
-                                                           unsigned count)
+static __attribute__((noinline)) uint64_t journal_position(const struct segment *segment, const struct key_location *locations, unsigned count)
 {
     uint64_t position = 0;
     for (unsigned i = 0; i < count; i++) {
-        uint64_t seen = dict_lookup_journal_position(node->segment, keys[i].part.address - node->base, locations[i].slot_offset, locations[i].offset);
+        uint64_t seen = dict_lookup_journal_position(segment, locations[i].target->offset, locations[i].slot_offset, locations[i].block_offset);
         position = seen > position ? seen : position;
     }
     return position;
@@ -318,26 +384,19 @@ unsigned dict_fast_path_execute(const struct executor *executor, const struct re
                                 struct reply *reply)
 {
     const struct node *node = executor->node;
-    struct batch batch = {.executor = executor, .caller = reply->caller, .session = UINT32_MAX};
+    struct batch_target targets[DICT_FAST_PATH_MAX];
     struct key_location locations[DICT_FAST_PATH_MAX];
+    struct batch batch = {.executor = executor, .caller = reply->caller, .segment = node->segment, .mapping = segment_get_mapping(node->segment),
+                          .session = NO_SESSION, .targets = targets};
     uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
     if (!ticket)
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
-    count = prefetch_batch(&batch, requests, keys, count, locations);
-    if (node->oplog) /* With an operation log, the fast path only prefetches. */
+    count = locate_keys(&batch, requests, keys, count, locations);
+    if (node->oplog || journal_writer_refuses_changes(node->journal)) /* Only execute() logs and rejects requests, but prefetching helps it too. */
         count = 0;
-    else if (node->journal)
-        count = count_journaled_requests(node, keys, count);
-    uint8_t *out = reply->at;
-    unsigned done = 0;
-    for (; done < count && locations[done].block && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
-        bool gets = keys[done].kind == WIRE_STEP_GET;
-        if (!(gets ? execute_get : put_add_or_append)(&batch, &requests[done], &keys[done], &locations[done], &out))
-            break;
-    }
-    reply->at = out;
-    reply->position = node->journal && done > 0 ? journal_position(node, keys, locations, done) : UINT64_MAX;
+    unsigned done = execute_requests(&batch, requests, keys, locations, count, reply);
+    reply->position = node->journal && batch.changes == 0 ? journal_position(node->segment, locations, done) : UINT64_MAX;
     restore_gate_leave(node->gate, executor->writer, ticket);
     update_stats(&batch);
     return done;

@@ -409,13 +409,9 @@ static bool starts_new_txn(const struct lane_view *view, const struct txn_reques
     return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
 }
 
-bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner)
+bool txn_sessions_accepts_new(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
 {
-    struct lane_view view;
-    if (id->lane >= LANES || is_revoked(sessions, id->session) || (owner && txn_sessions_owner(sessions, id->session) != owner))
-        return false;
-    segment_lane_view(sessions->segment, id->session, id->lane, &view);
-    return participant_decide(&view, id, TXN_EXECUTE).action == PARTICIPANT_EXECUTE;
+    return !is_revoked(sessions, session) && (!owner || txn_sessions_owner(sessions, session) == owner);
 }
 
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count)

@@ -74,9 +74,9 @@ uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32
 
 /* ---- messages ---- */
 
-/** Returns true if an Execute with this ID starts a new transaction, which is the common case. Otherwise use txn_sessions_apply(). The
- *  session must be valid and locked. A caller that then executes it directly must call txn_sessions_count_committed(). */
-MUST_CHECK bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner);
+/** Returns true if `owner` may start transactions in the session, which must be valid and locked. A caller that then executes them without
+ *  txn_sessions_apply() must call txn_sessions_count_committed(). */
+MUST_CHECK bool txn_sessions_accepts_new(const struct txn_sessions *sessions, uint32_t session, uint64_t owner);
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count);
 
 struct txn_request {

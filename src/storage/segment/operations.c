@@ -18,6 +18,7 @@
 #include "storage/segment/internal.h"
 #include "storage/segment/redo.h"
 #include "storage/segment/semaphore.h"
+#include "storage/segment/stripe_stamp.h"
 
 #define OPTIMISTIC_BYTES_MAX 8192u /* longer copies would too often be in vain beside writers, and taking permits is lost in their cost */
 #define OPTIMISTIC_TRIES 3
@@ -197,6 +198,11 @@ enum segment_outcome segment_read(struct segment *segment, uint64_t offset, uint
     if (stripe && read_short(segment, stripe, offset, length, buf))
         return SEGMENT_DONE;
     return contract_end(read_range(segment, offset, length, buf, wait), wait);
+}
+
+struct segment_mapping segment_get_mapping(const struct segment *segment)
+{
+    return (struct segment_mapping){segment->bytes, segment->stripes, segment->preserve.writes};
 }
 
 const uint8_t *segment_look(const struct segment *segment, struct segment_glance *glance, uint64_t offset, uint64_t length)

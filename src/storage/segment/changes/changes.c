@@ -17,8 +17,8 @@
 #include "storage/segment/redo.h"
 #include "storage/segment/txn/transaction.h"
 
-#define SMALL_BYTES 8192u                        /* upper bound for a session, header or single-page write record */
-#define TINY_BYTES 512u                          /* upper bound for the record of a write of a few lines */
+#define PREFETCH_DISTANCE_BYTES 1024u            /* how far ahead of a new record the ring is prefetched */
+#define CACHE_LINE_BYTES 64u
 #define SLACK_BYTES (UINT64_C(8) << 20)          /* extra ring space, for small records and for recording evicted replies (see sessions_make_room) */
 #define RESYNC_BACKLOG_BYTES (UINT64_C(8) << 20) /* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
 #define RESYNC_PAUSE_NS UINT64_C(20000000)       /* maximum pause; the resync then competes with writers, so that they cannot starve it */
@@ -52,18 +52,11 @@ uint64_t changes_min_capacity(uint64_t redo_bytes)
     return 4 * changes_record_max(redo_bytes);
 }
 
-/* Operations append their records before releasing their reservation, so this may overestimate usage but never underestimates it. */
-static bool has_space(const struct change_log *changes, uint64_t max_bytes, uint64_t limit)
-{
-    uint64_t taken = atomic_load(&changes->reserved), end = atomic_load(&changes->end);
-    return end + taken + max_bytes - atomic_load(&changes->begin) <= limit;
-}
-
 /* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_block_writers() also blocks. */
 static bool reservation_must_wait(const struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     enum recording_state state = atomic_load(&changes->state);
-    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!has_space(changes, max_bytes, limit) ||
+    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!recording_has_space(changes, max_bytes, limit) ||
                                                                       (writes && atomic_load(&changes->writers_blocked)));
 }
 
@@ -81,13 +74,6 @@ static void wait_for_space(struct change_log *changes, uint64_t max_bytes, uint6
     atomic_fetch_sub(&changes->waiting, 1);
 }
 
-/* Returns true if a record is small enough to need no reservation. Each thread writes one record at a time, and the ring's slack has space for one per
- * thread. This saves each write two atomic instructions on a shared cache line. */
-static inline bool is_tiny_record(uint64_t max_bytes)
-{
-    return max_bytes <= TINY_BYTES;
-}
-
 static bool reserve_locked(struct change_log **from, uint64_t max_bytes, uint64_t limit, bool writes, bool wait)
 {
     struct change_log *changes = *from;
@@ -98,21 +84,15 @@ static bool reserve_locked(struct change_log **from, uint64_t max_bytes, uint64_
     bool capacity = wait || !reservation_must_wait(changes, max_bytes, limit, writes);
     if (atomic_load(&changes->state) == RECORDING_OFF)
         *from = NULL;
-    else if (capacity && !is_tiny_record(max_bytes))
+    else if (capacity && max_bytes > RECORDING_SMALL_BYTES)
         atomic_fetch_add(&changes->reserved, max_bytes);
     pthread_mutex_unlock(&changes->lock);
     return capacity;
 }
 
-/* Small reservations skip the lock while a quarter of the log is free. Concurrent threads may overcommit, but by no more than the slack. */
 bool recording_reserve(struct change_log **changes, uint64_t max_bytes, bool wait)
 {
-    if (max_bytes > SMALL_BYTES || !has_space(*changes, max_bytes, (*changes)->capacity / 4 * 3) || atomic_load_explicit(&(*changes)->writers_blocked,
-                                                                                                                         memory_order_relaxed))
-        return reserve_locked(changes, max_bytes, (*changes)->capacity, true, wait);
-    if (!is_tiny_record(max_bytes))
-        atomic_fetch_add(&(*changes)->reserved, max_bytes);
-    return true;
+    return reserve_locked(changes, max_bytes, (*changes)->capacity, true, wait);
 }
 
 struct change_log *recording_reserve_for_resync(struct change_log *changes, uint64_t max_bytes)
@@ -122,12 +102,12 @@ struct change_log *recording_reserve_for_resync(struct change_log *changes, uint
     return changes;
 }
 
-/* Reserves space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on.
+/* Waits for space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on.
  * Returns `changes`, or NULL if recording is off. */
 static struct change_log *reserve_small(struct change_log *changes)
 {
     if (changes)
-        (void)reserve_locked(&changes, SMALL_BYTES, changes->capacity + SLACK_BYTES / 2, false, true);
+        (void)reserve_locked(&changes, RECORDING_SMALL_BYTES, changes->capacity + SLACK_BYTES / 2, false, true);
     return changes;
 }
 
@@ -144,7 +124,7 @@ static void wake_waiters(struct change_log *changes)
  * the lock during a long wait. */
 void recording_release(struct change_log *changes, uint64_t max_bytes)
 {
-    if (is_tiny_record(max_bytes))
+    if (max_bytes <= RECORDING_SMALL_BYTES)
         return;
     atomic_fetch_sub(&changes->reserved, max_bytes);
     if (atomic_load(&changes->end) == atomic_load(&changes->begin))
@@ -174,6 +154,16 @@ static ALWAYS_INLINE uint8_t *ring_address(struct change_log *changes, uint64_t 
     return changes->ring + offset;
 }
 
+/* Prefetches as many bytes as a record takes, for later records. The ring is larger than the CPU cache, and the atomic instruction that releases a
+ * writer's permits waits for its stores. */
+static ALWAYS_INLINE void prefetch_ring(const uint8_t *record, uint64_t bytes)
+{
+    for (uint64_t at = 0; at < bytes && at < PREFETCH_DISTANCE_BYTES; at += 2 * CACHE_LINE_BYTES) {
+        __builtin_prefetch(record + PREFETCH_DISTANCE_BYTES + at, 1);
+        __builtin_prefetch(record + PREFETCH_DISTANCE_BYTES + at + CACHE_LINE_BYTES, 1);
+    }
+}
+
 /* Allocates a record at the end of the log, which fixes its position in the global order. */
 static ALWAYS_INLINE struct record_builder builder_begin(struct change_log *changes, uint32_t ranges, uint64_t data_bytes)
 {
@@ -189,6 +179,7 @@ static ALWAYS_INLINE struct record_builder builder_begin(struct change_log *chan
     builder.end = at + builder.bytes;
     MC_ASSERT(builder.bytes <= UINT32_MAX && at + builder.bytes - atomic_load(&changes->begin) <= changes->ring_bytes);
     builder.record = (void *)ring_address(changes, at);
+    prefetch_ring((const uint8_t *)builder.record, builder.bytes);
     builder.record->range_count = ranges;
     builder.range = builder.record->range;
     builder.data = (uint8_t *)(builder.range + ranges);
@@ -247,7 +238,11 @@ static ALWAYS_INLINE void builder_add_data_range(struct record_builder *builder,
     if (builder->changes->journaled)
         set_recorded_position(builder, offset, length);
     builder_add_segment_range(builder, builder->changes->data_offset + offset, length);
-    builder_add_segment_range(builder, builder->changes->counters_offset + offset / PAGE_BYTES * sizeof(struct layout_writes), counters);
+    uint64_t first_counter = builder->changes->counters_offset + offset / PAGE_BYTES * sizeof(struct layout_writes);
+    if (counters == sizeof(struct layout_writes)) /* the common case: a constant length is copied without a call */
+        builder_add_segment_range(builder, first_counter, sizeof(struct layout_writes));
+    else
+        builder_add_segment_range(builder, first_counter, counters);
 }
 
 static ALWAYS_INLINE void record_range(struct change_log *changes, uint64_t offset, uint64_t length, uint64_t counters)
@@ -278,12 +273,24 @@ void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t
     }
 }
 
+void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane, uint64_t lane_bytes)
+{
+    uint32_t ranges = redo ? redo->range_count : 0;
+    uint64_t bytes = lane ? lane_bytes : 0;
+    for (uint32_t i = 0; i < ranges; i++)
+        bytes += redo->range[i].length + counters_bytes(redo->range[i].offset, redo->range[i].length);
+    struct record_builder builder = builder_begin(changes, 2 * ranges + (lane != NULL), bytes);
+    for (uint32_t i = 0; i < ranges; i++)
+        builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
+    if (lane)
+        builder_add(&builder, (uint64_t)((const uint8_t *)lane - changes->segment->object.base), lane, lane_bytes);
+    builder_publish(&builder);
+}
+
 void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body)
 {
-    struct lane_place near_part, far_part;
-    uint32_t ranges = redo ? redo->range_count : 0;
-    uint64_t bytes = 0;
     if (body) {
+        struct lane_place near_part, far_part;
         lane_body_places(&changes->segment->sessions, lane, body, &near_part, &far_part);
         recording_put_bytes(changes, far_part.at, far_part.bytes);
         if (body->first_unit == LAYOUT_INLINE)
@@ -291,14 +298,7 @@ void recording_put_lane(struct change_log *changes, const struct redo_record *re
         else
             recording_put_bytes(changes, near_part.at, near_part.bytes);
     }
-    for (uint32_t i = 0; i < ranges; i++)
-        bytes += redo->range[i].length + counters_bytes(redo->range[i].offset, redo->range[i].length);
-    struct record_builder builder = builder_begin(changes, 2 * ranges + (lane != NULL), bytes + (lane ? lane_bytes : 0));
-    for (uint32_t i = 0; i < ranges; i++)
-        builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
-    if (lane)
-        builder_add_mapped_bytes(&builder, lane, lane_bytes);
-    builder_publish(&builder);
+    recording_put_redo(changes, redo, lane, lane_bytes);
 }
 
 void recording_put_checksum(struct change_log *changes, uint32_t stripe, const struct stripe_checksum *sum)
@@ -330,7 +330,6 @@ void recording_put_session(struct change_log *changes, const struct layout_sessi
     for (uint32_t i = 0; i < LANES; i++)
         builder_add_mapped_bytes(&builder, &session->lane[i], RECORDING_LANE_STATE_BYTES);
     builder_publish(&builder);
-    recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- the header ---- */
@@ -361,7 +360,6 @@ void recording_put_header(struct change_log *changes)
     if (!changes)
         return;
     append_header_record(changes);
-    recording_release(changes, SMALL_BYTES);
 }
 
 void recording_put_note(struct change_log *changes, const void *note, uint32_t bytes)
@@ -373,7 +371,6 @@ void recording_put_note(struct change_log *changes, const void *note, uint32_t b
     if (builder.record)
         memcpy(builder.data, note, bytes);
     builder_publish(&builder);
-    recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- lifecycle ---- */

@@ -92,11 +92,30 @@ void recording_free(struct change_log *changes);
 /** Upper bound on what an operation records besides its data: ranges, counters, a lane, locks and participants. */
 #define RECORDING_EXTRA_BYTES (256u << 10)
 
-/** Reserves log space for up to `max_bytes` bytes. Returns false if the log is full and `wait` is false. Sets *changes to NULL if recording has stopped. */
+/** Operations that record at most this many bytes check for space, but reserve none, which saves two atomic instructions on a shared cache line. Each
+ *  thread runs one operation at a time, and the ring has that much slack for every thread. */
+#define RECORDING_SMALL_BYTES 8192u
+
+/** Returns true if `max_bytes` more bytes keep the log within `limit`. Operations append their records before they release their reservation, so this may
+ *  count them twice. */
+static inline bool recording_has_space(const struct change_log *changes, uint64_t max_bytes, uint64_t limit)
+{
+    uint64_t taken = atomic_load(&changes->reserved), end = atomic_load(&changes->end);
+    return end + taken + max_bytes - atomic_load(&changes->begin) <= limit;
+}
+
+/** The part of recording_begin() that takes the log's lock. */
 bool recording_reserve(struct change_log **changes, uint64_t max_bytes, bool wait);
+
+/** Reserves log space for up to `max_bytes` bytes. Returns false if the log is full and `wait` is false. May set *changes to NULL if recording has stopped.
+ *  Small operations take no lock while a quarter of the log is free. */
 static inline bool recording_begin(struct change_log **changes, uint64_t max_bytes, bool wait)
 {
-    return __builtin_expect(!*changes, 1) || recording_reserve(changes, max_bytes, wait);
+    const struct change_log *log = *changes;
+    if (!log || (max_bytes <= RECORDING_SMALL_BYTES && recording_has_space(log, max_bytes, log->capacity / 4 * 3) &&
+                 !atomic_load_explicit(&log->writers_blocked, memory_order_relaxed)))
+        return true;
+    return recording_reserve(changes, max_bytes, wait);
 }
 
 /** Reserves log space for a resync, blocking if necessary. Briefly leaves at least half of the log to writers. Returns `changes`, or NULL if recording is
@@ -106,7 +125,7 @@ struct change_log *recording_reserve_for_resync(struct change_log *changes, uint
 void recording_release(struct change_log *changes, uint64_t max_bytes);
 static inline void recording_end(struct change_log *changes, uint64_t max_bytes)
 {
-    if (__builtin_expect(changes != NULL, 0))
+    if (changes && max_bytes > RECORDING_SMALL_BYTES)
         recording_release(changes, max_bytes);
 }
 
@@ -133,8 +152,10 @@ static inline void recording_put_range_if_on(struct change_log *changes, uint64_
         recording_put_range(changes, offset, length);
 }
 
-/** Records all ranges of `redo` (which may be NULL) together with the first `lane_bytes` bytes of a lane. If the lane has a new body, pass it as `body` and
- *  it is recorded first; otherwise pass NULL. */
+/** Appends one record with all ranges of `redo` and the first `lane_bytes` bytes of `lane`. Either may be NULL. */
+void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane, uint64_t lane_bytes);
+
+/** Like recording_put_redo(). If the lane has a new body, pass it as `body` and it is recorded too; otherwise pass NULL. */
 void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
                         const struct lane_body *body);
 static inline void recording_put_lane_if_on(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
@@ -145,6 +166,13 @@ static inline void recording_put_lane_if_on(struct change_log *changes, const st
 }
 #define RECORDING_LANE_STATE_BYTES 8u   /* size of a lane's state word */
 #define RECORDING_LANE_HEADER_BYTES 40u /* size of a lane's header, up to the body */
+
+/** Returns the log space needed to execute a transaction that has up to `ranges` stores, and whose stores and reply total `bytes`. Each store has two
+ *  ranges in the record, and counters for up to two partial pages. The constant covers the lane, and the records that free its former body. */
+static inline uint64_t recording_execute_bytes(uint64_t ranges, uint64_t bytes)
+{
+    return bytes + bytes / PAGE_BYTES * sizeof(struct layout_writes) + ranges * 2 * (sizeof(struct change_range) + sizeof(struct layout_writes)) + 512;
+}
 
 /** Records bytes in the transaction section or the overflow area. */
 void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t count);

@@ -303,19 +303,12 @@ void lane_body_find(const struct sessions *sessions, struct layout_lane *lane, u
     get_sizes(lane, there ? &record : NULL, body);
 }
 
-void lane_begin(struct sessions *sessions, struct layout_lane *lane, uint64_t sequence)
+void lane_free_former_body(struct sessions *sessions, struct layout_lane *lane, uint64_t former_word)
 {
-    uint64_t old = lane_get(lane);
-    MC_ASSERT(sequence > lane_sequence(old) && sequence <= LANE_SEQUENCE_MAX);
-    MC_ASSERT(lane_state(old) != LANE_PREPARED && lane_state(old) != LANE_COMMITTING);
-    lane_set(lane, sequence, LANE_ABORTED, LANE_REASON_NONE);
-    copy_compiler_barrier(); /* what follows is stored after it, should the process be killed in between */
-    if (lane_has_body(old)) {
-        struct lane_body body;
-        lane_body_get(sessions, lane, old, &body);
-        recording_put_lane_if_on(sessions->changes, NULL, lane, RECORDING_LANE_STATE_BYTES, NULL);
-        lane_body_free(sessions, &body);
-    }
+    struct lane_body body;
+    lane_body_get(sessions, lane, former_word, &body);
+    recording_put_lane_if_on(sessions->changes, NULL, lane, RECORDING_LANE_STATE_BYTES, NULL); /* a copy must stop using the space before it is reused */
+    lane_body_free(sessions, &body);
 }
 
 void lane_put_body(struct sessions *sessions, struct layout_lane *lane, struct lane_body *body)

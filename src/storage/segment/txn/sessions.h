@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "storage/segment/layout.h"
 #include "storage/segment/txn/overflow.h"
@@ -128,8 +129,6 @@ void lane_body_shrink(struct sessions *sessions, struct layout_lane *lane, const
 /** Have transactions that were committed a while ago forget what they read, if that is in the annex. The session `own` is locked. False: there were none. */
 bool sessions_make_room(struct sessions *sessions, uint32_t own);
 
-/** Begin the record of a new transaction: aborted, without reason, should the process end now. What the former one had is free. The session is locked. */
-void lane_begin(struct sessions *sessions, struct layout_lane *lane, uint64_t sequence);
 /** After lane_begin: give it a body with reserved room, and set the body's parts, to be filled. */
 void lane_put_body(struct sessions *sessions, struct layout_lane *lane, struct lane_body *body);
 /** Change its word, after all that was stored. */
@@ -146,6 +145,33 @@ static inline void lane_set_body(struct layout_lane *lane, uint64_t sequence, en
 static inline uint64_t lane_get(const struct layout_lane *lane)
 {
     return atomic_load_explicit(&lane->word, memory_order_acquire);
+}
+
+/** Frees the units and overflow pages of the lane's former transaction. Only for lane_begin(). */
+void lane_free_former_body(struct sessions *sessions, struct layout_lane *lane, uint64_t former_word);
+
+/** Starts the record of a new transaction, which counts as aborted without a reason if the process dies now. The session must be locked. The caller must
+ *  record the lane afterwards: until then, a copy may still have the former transaction. */
+static inline void lane_begin(struct sessions *sessions, struct layout_lane *lane, uint64_t sequence)
+{
+    uint64_t old = lane_get(lane);
+    MC_ASSERT(sequence > lane_sequence(old) && sequence <= LANE_SEQUENCE_MAX);
+    MC_ASSERT(lane_state(old) != LANE_PREPARED && lane_state(old) != LANE_COMMITTING);
+    lane_set(lane, sequence, LANE_ABORTED, LANE_REASON_NONE);
+    atomic_signal_fence(memory_order_seq_cst); /* later stores must not move before this one, in case the process is killed in between */
+    if (lane_has_body(old) && (lane->first_unit != LAYOUT_INLINE || lane->failed_compare != OVERFLOW_NONE))
+        lane_free_former_body(sessions, lane, old);
+}
+
+/** Like lane_put_body(), for a body that is only a reply of up to LAYOUT_INLINE_BYTES. Also stores the reply. */
+static inline void lane_put_inline_reply(struct layout_lane *lane, const uint8_t *reply, uint32_t bytes)
+{
+    lane->failed_compare = OVERFLOW_NONE;
+    lane->participant_count = lane->lock_count = 0;
+    lane->first_unit = LAYOUT_INLINE;
+    lane->redo_bytes = 0;
+    lane->answer_bytes = bytes;
+    memcpy(lane->body, reply, bytes);
 }
 
 #endif

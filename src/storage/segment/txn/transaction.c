@@ -505,19 +505,34 @@ static enum segment_outcome execute(struct segment *segment, uint32_t writer, co
     return outcome;
 }
 
-/* Room for the records of a transaction with these items. */
-static uint64_t items_room(const struct segment_items *items)
+/* Returns an upper bound on the bytes that a transaction stores, plus those of its reply. */
+static uint64_t items_bytes(const struct segment_items *items)
 {
     uint64_t bytes = items->step ? items->step->store_bytes + items->step->answer_bytes : 0;
     for (uint32_t i = 0; i < items->count; i++)
         bytes += items->items[i].length;
-    return bytes + changes_record_max(bytes); /* what it writes, and the answer */
+    return bytes;
+}
+
+/* Returns the log space needed to execute or prepare a transaction of any size. An add counts twice: it stores a word and returns one. */
+static uint64_t items_room(const struct segment_items *items)
+{
+    uint64_t bytes = items_bytes(items);
+    return bytes + changes_record_max(bytes);
+}
+
+/* Like items_room(), but tight enough that most transactions count as small. Only for execution. */
+static uint64_t execute_room(const struct segment_items *items)
+{
+    uint64_t ranges = items->wide ? MULTI_RANGES_MAX : items->step ? STEP_STORES_MAX : items->count;
+    uint64_t room = recording_execute_bytes(ranges, items_bytes(items) + items->count * ATOMIC_WORD_BYTES);
+    return room <= RECORDING_SMALL_BYTES ? room : items_room(items);
 }
 
 static __attribute__((noinline)) enum segment_outcome execute_recorded(struct segment *segment, uint32_t writer, const struct lane_id *id,
                                                                        struct segment_items *items, struct lane_view *view, bool wait)
 {
-    uint64_t room = items_room(items);
+    uint64_t room = execute_room(items);
     struct change_log *changes = segment->changes;
     if (!recording_begin(&changes, room, wait))
         return SEGMENT_BUSY;

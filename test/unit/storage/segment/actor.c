@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "storage/segment/txn/fast_step.h"
 #include "txn.h"
 
 #define LONG_BYTES (UINT64_C(150) << 10) /* the lane record is too long for the units, so it goes to the overflow area */
@@ -67,6 +68,31 @@ static void start_transaction(struct actor *actor)
     }
 }
 
+/* Stores to one stripe by the fast path, with or without a lane. The replies differ in how much of them is padding. */
+static void do_fast_step(struct actor *actor)
+{
+    uint64_t stripe = actor_random(actor, FIXTURE_BYTES / STRIPE_BYTES) * STRIPE_BYTES;
+    uint32_t count = 1 + (uint32_t)actor_random(actor, FAST_STORES_MAX);
+    struct step_store stores[FAST_STORES_MAX];
+    uint8_t reply[FAST_REPLY_BYTES] = {0};
+    struct fast_step step;
+    for (uint32_t i = 0; i < count; i++)
+        stores[i] = (struct step_store){stripe + i * 4 * PAGE_BYTES + actor_random(actor, 2 * PAGE_BYTES),
+                                        1 + actor_random(actor, FAST_STORE_BYTES_MAX / FAST_STORES_MAX), actor_data + actor_random(actor, 1000)};
+    memcpy(reply, actor_data + actor_random(actor, 1000), actor_random(actor, 4) == 0 ? sizeof reply : actor_random(actor, sizeof reply / 2));
+    segment_session_lock(actor->segment, actor->id.session);
+    if (fast_step_is_new(actor->segment, &actor->id) && fast_step_begin(&step, actor->segment, actor->writer, stripe)) {
+        if (actor_random(actor, 4) == 0) {
+            fast_step_store(&step, stores, count);
+        } else {
+            fast_step_commit(&step, &actor->id, stores, count, reply);
+            actor->id.sequence++;
+        }
+        fast_step_end(&step);
+    }
+    segment_session_unlock(actor->segment, actor->id.session);
+}
+
 void actor_decide(struct actor *actor)
 {
     txn_decide(actor->segment, actor->writer, &actor->id, actor_random(actor, 3) > 0);
@@ -106,6 +132,8 @@ void *actor_main(void *arg)
             start_transaction(actor);
         else if (!actor->prepared && what == 41)
             change_session(actor);
+        else if (!actor->prepared && what >= 80)
+            do_fast_step(actor);
         else
             do_random_write(actor);
     }

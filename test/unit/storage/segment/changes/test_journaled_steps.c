@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "storage/segment/internal.h"
+#include "storage/segment/txn/fast_step.h"
 #include "stepper.h"
 #include "tape.h"
 #include "txn.h"
@@ -49,6 +50,30 @@ static void execute(struct segment *segment)
     DONE(txn_execute(segment, 1, &id, &items, &view));
 }
 
+static void commit_fast_step(struct segment *segment, const struct lane_id *lane, const char *text)
+{
+    uint8_t reply[FAST_REPLY_BYTES] = {0};
+    const struct step_store store = {FAR, strlen(text), text};
+    struct fast_step step;
+    memcpy(reply, store.data, store.length);
+    segment_session_lock(segment, lane->session);
+    MC_ASSERT(fast_step_begin(&step, segment, 1, FAR));
+    fast_step_commit(&step, lane, &store, 1, reply);
+    fast_step_end(&step);
+    segment_session_unlock(segment, lane->session);
+}
+
+static void first_fast_step(struct segment *segment)
+{
+    commit_fast_step(segment, &id, "a longer reply");
+    id.sequence++;
+}
+
+static void second_fast_step(struct segment *segment)
+{
+    commit_fast_step(segment, &id, "short");
+}
+
 static void prepare(struct segment *segment)
 {
     struct txn_item list[3];
@@ -68,7 +93,7 @@ static const struct scenario {
     void (*begin)(struct segment *segment);
     void (*act)(struct segment *segment);
 } scenarios[] = {{"write", no_setup, write_range}, {"write of a word", no_setup, write_word}, {"execute", no_setup, execute}, {"prepare", no_setup, prepare},
-               {"commit", prepare, commit}};
+               {"commit", prepare, commit}, {"fast step", first_fast_step, second_fast_step}};
 
 struct scenario_run {
     struct tape *tape;

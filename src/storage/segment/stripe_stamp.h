@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Optimistic reads for hot loops: the inline form of segment_look() and segment_stood_still(), one stripe at a time.
+ *
+ *  Take a stamp of each stripe before the first load from it, and check all stamps after the last load from any. If they are unchanged, the bytes formed a
+ *  consistent state. Until then they may be arbitrary, so load each value that is checked only once. */
+#ifndef STORAGE_SEGMENT_STRIPE_STAMP_H
+#define STORAGE_SEGMENT_STRIPE_STAMP_H
+
+#include "storage/segment/copy.h"
+#include "storage/segment/layout.h"
+
+/** The parts of a segment's mapping that optimistic readers use. Valid while the segment is open. Callers must check their offsets. */
+struct segment_mapping {
+    const uint8_t *bytes;
+    const struct stripe *stripes;
+    const struct layout_writes *writes; /* Per page. */
+};
+
+struct segment_mapping segment_get_mapping(const struct segment *segment);
+
+/** A stripe's sequence number at some point in time. */
+struct stripe_stamp {
+    const struct stripe *stripe;
+    uint64_t sequence;
+};
+
+/** Stamps the stripe that contains `offset`. Returns false if it is being written or has locked lines, and always under ThreadSanitizer. */
+static inline bool stripe_stamp_take(struct stripe_stamp *stamp, const struct stripe *stripes, uint64_t offset)
+{
+    stamp->stripe = &stripes[offset >> STRIPE_SHIFT];
+    stamp->sequence = atomic_load_explicit(&stamp->stripe->sequence, memory_order_acquire);
+    return !COPY_ATOMICALLY && !(stamp->sequence & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED));
+}
+
+/** Returns true if no writer has been in the stripe since it was stamped. */
+static inline bool stripe_stamp_is_current(const struct stripe_stamp *stamp)
+{
+    copy_fence_after_loads();
+    return atomic_load_explicit(&stamp->stripe->sequence, memory_order_relaxed) == stamp->sequence;
+}
+
+#endif
