@@ -22,6 +22,7 @@
 #define SLACK_BYTES (UINT64_C(8) << 20)          /* extra ring space, for small records and for recording evicted replies (see sessions_make_room) */
 #define RESYNC_BACKLOG_BYTES (UINT64_C(8) << 20) /* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
 #define RESYNC_PAUSE_NS UINT64_C(20000000)       /* maximum pause; the resync then competes with writers, so that they cannot starve it */
+#define PREFETCH_BYTES 2048u                     /* how far a consumer prefetches ahead of the record that it reads */
 /* Large transaction bodies are recorded in pieces of this size; they take effect only when their lane's state is recorded. */
 #define PIECE_BYTES (UINT64_C(256) << 10)
 
@@ -587,10 +588,14 @@ size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_by
     const struct change_log *changes = segment->recorder;
     uint64_t end = atomic_load(&changes->end);
     uint8_t *first = changes->ring + from % changes->ring_bytes;
-    size_t bytes = 0;
+    size_t bytes = 0, prefetched = 0;
     MC_ASSERT(from >= atomic_load(&changes->begin) && from <= end);
     while (from + bytes < end) { /* in a full ring, the oldest record follows the newest */
         const struct change_record *record = (void *)(first + bytes);
+        /* Each record's address depends on the one before, so without prefetching the cache misses would not overlap. */
+        size_t until = end - from < bytes + PREFETCH_BYTES ? end - from : bytes + PREFETCH_BYTES;
+        for (prefetched = prefetched > bytes ? prefetched : bytes; prefetched < until; prefetched += 64)
+            __builtin_prefetch(first + prefetched);
         uint32_t length = atomic_load_explicit(&record->bytes, memory_order_acquire);
         if (length == 0 || (bytes > 0 && bytes + length > max_bytes) || bytes + length > changes->ring_bytes)
             break;

@@ -17,10 +17,30 @@ static bool is_inside(uint64_t offset, uint64_t bytes, uint64_t start, uint64_t 
     return offset >= start && bytes <= length && offset - start <= length - bytes;
 }
 
-static bool is_valid_range(const struct segment *segment, const struct change_range *range)
+/* The sections that records may modify. They are looked up once for many records. */
+struct writable_sections {
+    const struct layout_section *data, *writes, *transactions;
+};
+
+static struct writable_sections find_writable_sections(const struct segment *segment)
 {
-    static const enum layout_kind kinds[] = {LAYOUT_DATA, LAYOUT_WRITES, LAYOUT_TRANSACTIONS};
     const struct layout_fixed *fixed = &segment->header->fixed;
+    return (struct writable_sections){.data = layout_section(fixed->section, fixed->section_count, LAYOUT_DATA),
+                                      .writes = layout_section(fixed->section, fixed->section_count, LAYOUT_WRITES),
+                                      .transactions = layout_section(fixed->section, fixed->section_count, LAYOUT_TRANSACTIONS)};
+}
+
+/* Returns true if the range is in a writable section. Such a range has no flags in its offset. */
+static inline bool is_in_section(const struct writable_sections *sections, const struct change_range *range)
+{
+    return is_inside(range->offset, range->length, sections->data->offset, sections->data->bytes) ||
+           is_inside(range->offset, range->length, sections->writes->offset, sections->writes->bytes) ||
+           is_inside(range->offset, range->length, sections->transactions->offset, sections->transactions->bytes);
+}
+
+/* Validates a range that is not in a section: a checksum, a part of the overflow area, or a field of the header. */
+static bool is_valid_special_range(const struct segment *segment, const struct change_range *range)
+{
     uint64_t offset = range->offset & ~(CHANGE_OVERFLOW | CHANGE_ZEROS);
     if (range->offset & CHANGE_COMPARE)
         return (range->offset & ~CHANGE_COMPARE) < segment_stripe_count(segment) && range->length == sizeof(struct stripe_checksum);
@@ -28,11 +48,6 @@ static bool is_valid_range(const struct segment *segment, const struct change_ra
         return range->offset & CHANGE_ZEROS ? offset % PAGE_BYTES == 0 : range->length > 0; /* overflow_mirror_alloc() checks the bounds */
     if (range->offset & CHANGE_ZEROS)
         return false;
-    for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
-        const struct layout_section *section = layout_section(fixed->section, fixed->section_count, kinds[i]);
-        if (is_inside(offset, range->length, section->offset, section->bytes))
-            return true;
-    }
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
         if (is_inside(offset, range->length, change_fields[i].offset, change_fields[i].bytes))
             return true;
@@ -40,7 +55,7 @@ static bool is_valid_range(const struct segment *segment, const struct change_ra
 }
 
 /* Validates a record. Returns its length, or 0 if it is malformed. */
-static uint64_t check_record(const struct segment *segment, const uint8_t *at, uint64_t bytes)
+static uint64_t check_record(const struct segment *segment, const struct writable_sections *sections, const uint8_t *at, uint64_t bytes)
 {
     const struct change_record *record = (const void *)at;
     if (bytes < sizeof *record)
@@ -52,10 +67,12 @@ static uint64_t check_record(const struct segment *segment, const uint8_t *at, u
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
         uint64_t follow = range->offset & CHANGE_ZEROS ? 0 : range->length;
-        if (follow > capacity || !is_valid_range(segment, range))
+        if (follow > capacity)
             return 0;
-        if (!(range->offset & (CHANGE_OVERFLOW | CHANGE_ZEROS | CHANGE_COMPARE)))
+        if (is_in_section(sections, range))
             __builtin_prefetch(segment->object.base + range->offset, 1); /* about to be written */
+        else if (!is_valid_special_range(segment, range))
+            return 0;
         capacity -= follow;
     }
     return length;
@@ -161,9 +178,10 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
                                      struct err *err)
 {
     struct backup_redo_record *follow = (void *)redo_of(segment, 0);
+    const struct writable_sections sections = find_writable_sections(segment);
     uint64_t capacity = segment->redo_stride - sizeof *follow, length;
     for (*done = 0; *done < bytes; *done += length) {
-        length = check_record(segment, records + *done, bytes - *done);
+        length = check_record(segment, &sections, records + *done, bytes - *done);
         bool valid = length > 0 && length <= capacity, fits = valid && *done + length <= capacity;
         if (fits && allocate_for_record(segment, (const void *)(records + *done)))
             continue;
@@ -192,8 +210,9 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
 static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
 {
     struct layout_copy *copy = &segment->header->copy;
+    const struct writable_sections sections = find_writable_sections(segment);
     for (uint64_t at = 0, length; at < bytes; at += length) {
-        length = check_record(segment, records + at, bytes - at);
+        length = check_record(segment, &sections, records + at, bytes - at);
         if (length == 0)
             return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment", first + at);
         if (!allocate_for_record(segment, (const void *)(records + at)))
@@ -211,8 +230,9 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch,
     if (first > applied || primary_epoch != last_reign)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "records of epoch %" PRIu64 " begin at %" PRIu64 ", but this copy has epoch %" PRIu64 " up to %" PRIu64,
                        primary_epoch, first, last_reign, applied);
+    const struct writable_sections sections = find_writable_sections(segment);
     while (bytes > 0 && first < applied) {
-        uint64_t length = check_record(segment, records, bytes);
+        uint64_t length = check_record(segment, &sections, records, bytes);
         if (length == 0 || length > applied - first)
             return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is not the one that was applied", first);
         records += length;
@@ -233,9 +253,10 @@ enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err)
     uint64_t capacity = layout_redo_section(segment->header)->element_bytes - sizeof *follow;
     if (atomic_load_explicit(&follow->valid, memory_order_acquire) != REDO_VALID_FOLLOWED)
         return MCOMP_OK;
+    const struct writable_sections sections = find_writable_sections(segment);
     bool valid = follow->bytes <= capacity;
     for (uint64_t at = 0, length; valid && at < follow->bytes; at += length) {
-        length = check_record(segment, follow->records + at, follow->bytes - at);
+        length = check_record(segment, &sections, follow->records + at, follow->bytes - at);
         valid = length > 0 && allocate_for_record(segment, (const void *)(follow->records + at));
     }
     if (!valid)
