@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -23,6 +24,7 @@
 
 #define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
 #define AHEAD_BLOCK_BYTES (64u << 10) /* only blocks up to this length trigger zeroing ahead of the cursor */
+#define HUGE_PAGE_BYTES (2u << 20)
 
 static const uint8_t zeros[JOURNAL_PAGE];
 
@@ -612,6 +614,16 @@ const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32
     return name;
 }
 
+/** Allocates the buffer for direct I/O, in a huge page if possible: the disk then gets one contiguous range instead of one for each page. */
+static uint8_t *allocate_staging(void)
+{
+    _Static_assert(JOURNAL_STAGING_BYTES <= HUGE_PAGE_BYTES, "the buffer fits in a huge page");
+    uint8_t *staging = aligned_alloc(HUGE_PAGE_BYTES, HUGE_PAGE_BYTES);
+    if (staging)
+        (void)madvise(staging, HUGE_PAGE_BYTES, MADV_HUGEPAGE);
+    return staging;
+}
+
 static enum mcomp_status open_file(struct journal **out, const char *directory, const char *name, const char *suffix, int flags, struct err *err)
 {
     struct journal *journal = calloc(1, sizeof *journal);
@@ -629,7 +641,7 @@ static enum mcomp_status open_file(struct journal **out, const char *directory, 
         return code;
     }
     journal->until_ns = journal->until_position = UINT64_MAX;
-    journal->staging = aligned_alloc(JOURNAL_PAGE, JOURNAL_STAGING_BYTES);
+    journal->staging = allocate_staging();
     journal->direct = journal->staging ? open(journal->path, O_WRONLY | O_DIRECT | O_NOFOLLOW | O_CLOEXEC) : -1;
     *out = journal;
     return MCOMP_OK;
