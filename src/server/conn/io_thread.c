@@ -27,6 +27,16 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn)
     ev_async_send(io->loop, &io->wake);
 }
 
+/** Returns true if conn_flush_confirmed() has work to do for any connection. */
+static bool has_confirmed_output(const struct io_thread *io)
+{
+    const struct feed *feed = io->server->node.feed;
+    for (const struct conn *conn = LIST_FIRST(&io->awaiting); conn; conn = LIST_NEXT(conn, awaiting.link))
+        if (feed_has_confirmed(feed, &conn->awaiting.ticket) || feed_is_deposed(feed))
+            return true;
+    return false;
+}
+
 /** Sends a confirmed reply on behalf of a sleeping I/O thread, which is faster than waking it. Handles only a single waiting connection.
  *  Returns false if the thread must be woken. */
 static bool reply_for_sleeping_thread(struct io_thread *io)
@@ -34,7 +44,7 @@ static bool reply_for_sleeping_thread(struct io_thread *io)
     if (pthread_mutex_trylock(&io->awake_lock) != 0)
         return false;
     struct conn *first = LIST_FIRST(&io->awaiting);
-    bool done = !first || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
+    bool done = !has_confirmed_output(io) || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
     pthread_mutex_unlock(&io->awake_lock);
     return done;
 }

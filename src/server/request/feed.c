@@ -168,14 +168,25 @@ static bool is_any_awaited(const struct feed *feed, bool all)
     return false;
 }
 
+static void mark_urgent(struct receiver *receiver, uint64_t confirmation)
+{
+    uint64_t last = atomic_load(&receiver->urgent);
+    while (last < confirmation && !atomic_compare_exchange_weak(&receiver->urgent, &last, confirmation))
+        continue;
+}
+
 static struct feed_ticket request_confirmation(struct feed *feed, uint64_t position, bool spins, bool all)
 {
     if (!is_any_awaited(feed, all) && !atomic_load(&feed->deposed))
         return (struct feed_ticket){0};
     struct feed_ticket ticket = {position, atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
-    for (struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->awaited))
-            at->wake(at, spins);
+    for (struct receiver *at = feed->receivers; at; at = at->next) {
+        if (!atomic_load(&at->awaited))
+            continue;
+        if (position <= atomic_load(&at->stored))
+            mark_urgent(at, ticket.confirmation);
+        at->wake(at, spins);
+    }
     return ticket;
 }
 

@@ -25,6 +25,7 @@ struct receiver {
     _Atomic uint64_t stored;   /* Records before this position are stored safely. */
     _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
     _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
+    _Atomic uint64_t urgent;   /* Set by the feed: the last confirmation request that needed only an answer, since its records were already stored. */
     /* private to feed.c */
     _Atomic bool awaited;      /* Replies wait for this receiver. */
     _Atomic bool subscribed;   /* Set between feed_subscribe() and feed_unsubscribe(). */
