@@ -5,6 +5,7 @@
  *      call lock txn_call restore map …     calls of the user
  *      pool  queue  lock_session            queues, and what belongs to one
  *      run                                  the loop that drives a queue
+ *      single_step_role                     transactions of one step, as long as nothing unusual happens
  *      txn_run txn_attempt txn_execute      transactions
  *      sessions txn_queueing                what they wait for
  *      failover_probe  receive              responses
@@ -42,6 +43,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "client/block_cache.h"
 #include "client/conn/route.h"
 #include "client/conn/socket.h"
 #include "client/handle.h"
@@ -140,8 +142,8 @@ struct submission {
         void *data;
         struct query *query;
         const struct mcomp_range *ranges; /* MULTI; `operand` of them */
-        struct mcomp_txn *txn;            /* EXECUTE, EXECUTE_STEPS */
-        struct dict_request *dict;        /* DICT_GET */
+        struct mcomp_txn *txn;            /* EXECUTE */
+        struct dict_request *dict;        /* DICT_GET, EXECUTE_STEPS */
         struct batch_group *batch;        /* DICT_…_MANY */
     };
     uint64_t operand, desired; /* FETCH_ADD: delta; COMPARE_AND_SWAP: expected and desired; RESTORE_DATA: its id, and zeros */
@@ -203,6 +205,8 @@ struct op {
         struct batch_group *batch; /* the same */
         uint64_t restore_id;
     };
+    struct lane *lane;  /* role_step only */
+    uint64_t margin_ns; /* role_step only: the caller's deadline is this much later than deadline_ns */
 };
 
 /** What events mean for an operation: a plain call (op.c), a transaction (txn_execute.c), one attempt of it (txn_attempt.c), the opening of a session
@@ -241,6 +245,8 @@ struct operation {
     bool (*joins)(const struct piece *first, const struct piece *second);
     /** Take an answer that is OK. false: it does not fit the request. NULL: it says nothing more. */
     bool (*take)(struct piece *piece, const struct wire_response *response);
+    /** Takes the result of a wire_usual_response, after which the operation succeeds. Returns false, having done nothing, to have `take` called instead. */
+    bool (*take_usual)(struct piece *piece, const uint8_t *result, const uint8_t *end);
     uint8_t answer;   /* enum wire_op: whose result is the answer */
     uint8_t op_case;  /* queries: of Mcomp__V1__Request */
     uint16_t unit;    /* what is too long for one request is cut at multiples of so many bytes; 0: never */
@@ -251,7 +257,7 @@ struct operation {
 
 extern const struct operation operations[OP_COUNT]; /* operations.c */
 
-extern const struct role role_plain, role_run, role_attempt;
+extern const struct role role_plain, role_step, role_run, role_attempt;
 
 /* ---- connections ---- */
 
@@ -308,6 +314,7 @@ struct probe {
 struct sessions {
     struct session *first;  /* owned; of this queue at this node */
     struct session *next;   /* of these, the one that conn_has_free_lane() has found for lane_acquire() */
+    struct session *recent; /* the one most likely to have a free lane, or NULL */
     uint64_t retry_ns;      /* ask for no other one before */
     uint32_t failures;      /* to open one, in a row */
     struct err error;       /* of the last of these; code OK: none failed */
@@ -377,6 +384,8 @@ struct mcomp_queue {
     /** Lanes of a node came free, because a session was opened, or none can be opened for now. */
     void (*on_session)(struct conn *conn, bool opened);
     struct txn_run *free_runs;         /* owned */
+    size_t spare_runs;                 /* number of free runs that no step has reserved (single_step.h) */
+    struct block_cache requests;       /* memory for struct dict_request */
     struct txn_attempt *free_attempts; /* owned */
     bool running, closing;
 

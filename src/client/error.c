@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "client/trace.h"
 
@@ -15,6 +16,11 @@ enum mcomp_status error_set(struct mcomp_error *error, enum mcomp_status status,
     error->sys_errno = sys_errno;
     error->node = node;
     error->span_count = 0;
+    size_t length = (size_t)(strchrnul(format, '%') - format);
+    if (format[length] == 0 && length < sizeof error->text) { /* some errors are frequent, such as a missing key, and formatting is slow */
+        memcpy(error->text, format, length + 1);
+        return status;
+    }
     va_list args;
     va_start(args, format);
     vsnprintf(error->text, sizeof error->text, format, args);

@@ -11,6 +11,8 @@ void queue_interrupt_call(struct mcomp_queue *queue, const void *arg)
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
         if (!op->used || !op->callback || dict_caller_arg(op->callback, op->arg) != arg)
             continue;
+        if (op->role == &role_step)
+            run_promote_step(op);
         if (op->role == &role_run) {
             run_interrupt(op->run);
         } else if (op->role == &role_plain) {

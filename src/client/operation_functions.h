@@ -43,11 +43,18 @@ bool query_plan(struct op *op, const struct submission *submission);
 uint8_t *query_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool query_handle_response(struct piece *piece, const struct wire_response *response);
 
-/* dict_request.c. Steps are sent as EXECUTE. */
+/* dict_request.c */
 enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 bool dict_plan_get(struct op *op, const struct submission *submission);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
+bool dict_handle_usual_get_result(struct piece *piece, const uint8_t *result, const uint8_t *end);
+
+/* single_step_role.c */
+bool single_step_plan(struct op *op, const struct submission *submission);
+uint8_t *single_step_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
+bool single_step_handle_response(struct piece *piece, const struct wire_response *response);
+bool single_step_handle_commit(struct piece *piece, const uint8_t *result, const uint8_t *end);
 
 /* dict_batch.c */
 bool batch_plan(struct op *op, const struct submission *submission);
@@ -60,6 +67,7 @@ enum mcomp_status txn_check(const struct mcomp *grid, struct submission *submiss
 /* txn_run.c */
 void run_refuse(const struct submission *submission, struct mcomp_error *error);
 bool run_plan(struct op *op, const struct submission *submission);
+bool run_plan_step(struct op *op, const struct submission *submission);
 bool run_plan_add(struct op *op, const struct submission *submission);
 bool run_plan_swap(struct op *op, const struct submission *submission);
 

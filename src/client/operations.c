@@ -81,7 +81,7 @@ const struct operation operations[OP_COUNT] = {
 
     [WIRE_OP_OPEN_PART] = QUERY("open_part", OPEN_PART),
     [WIRE_OP_DICT_GET] = {.name = "dict_get", .role = &role_plain, .check = query_check, .plan = dict_plan_get, .encode = dict_encode_get,
-                          .take = dict_handle_get_response, .answer = WIRE_OP_DICT_GET, .may_repeat = true},
+                          .take = dict_handle_get_response, .take_usual = dict_handle_usual_get_result, .answer = WIRE_OP_DICT_GET, .may_repeat = true},
     [WIRE_OP_DICT_SCAN] = QUERY("dict_scan", DICT_SCAN),
     [WIRE_OP_DICT_GET_MANY] = BATCH("dict_get_many", DICT_GET_MANY, true),
     [WIRE_OP_DICT_PUT_MANY] = BATCH("dict_put_many", DICT_PUT_MANY, false),
@@ -91,5 +91,6 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_JOB_WAIT] = QUERY("job_wait", JOB_WAIT),
     [WIRE_OP_JOB_SCAN] = QUERY("job_scan", JOB_SCAN),
     [WIRE_OP_LOG_READ] = QUERY("log_read", LOG_READ),
-    [WIRE_OP_EXECUTE_STEPS] = {.name = "execute_steps", .role = &role_run, .check = dict_check_step, .refuse = run_refuse, .plan = run_plan},
+    [WIRE_OP_EXECUTE_STEPS] = {.name = "execute_steps", .role = &role_run, .check = dict_check_step, .plan = single_step_plan, .encode = single_step_encode,
+                               .take = single_step_handle_response, .take_usual = single_step_handle_commit, .answer = WIRE_OP_EXECUTE},
 };

@@ -124,6 +124,7 @@ void mcomp_queue_close(struct mcomp_queue *queue)
         close(queue->wake_fd);
     if (queue->epoll_fd >= 0)
         close(queue->epoll_fd);
+    block_cache_close(&queue->requests);
     slots_close(&queue->slots);
     chunks_close(&queue->op_chunks);
     arena_close(&queue->receive_arena);

@@ -46,6 +46,9 @@ void transact_interrupt(struct mcomp_queue *queue);
 /** Like transact_interrupt(), for one transaction. */
 void run_interrupt(struct txn_run *run);
 
+/** Turns an operation with role_step into a run; see single_step.h. */
+void run_promote_step(struct op *op);
+
 /* ---- run.c ---- */
 
 /** Runs the queue until a callback sets *done. Blocks forever unless the operation has a deadline. */

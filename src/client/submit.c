@@ -5,12 +5,10 @@
 #include "client/direct/direct_read.h"
 #include "client/op.h"
 
-#define COARSE_FROM_MS 100u /* timeouts of at least this length use the cheaper coarse clock, which lags by up to a tick */
-#define SHARED_TICKS 2u     /* the coarse clock may lag one tick when the callbacks start, and advance another while they run */
+#define SHARED_TICKS 2u /* the coarse clock may lag one tick when the callbacks start, and advance another while they run */
 
-/** Converts a timeout to a deadline. The coarse clock costs a quarter of the precise one. Its maximum lag is added, so the deadline may be
- *  a tick late but is never early. */
-static uint64_t deadline_ns(const struct mcomp *grid, uint32_t timeout_ms)
+/* The coarse clock costs a quarter of the precise one. Its maximum lag is added. */
+uint64_t submit_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms)
 {
     uint64_t timeout_ns = (uint64_t)timeout_ms * 1000000u;
     if (timeout_ms == MCOMP_NO_TIMEOUT)
@@ -29,7 +27,7 @@ enum mcomp_status submit_async(struct mcomp_queue *queue, struct submission *sub
     submission->callback = callback;
     submission->arg = arg;
     submission->timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
-    submission->deadline_ns = deadline_ns(queue->grid, submission->timeout_ms);
+    submission->deadline_ns = submit_deadline_ns(queue->grid, submission->timeout_ms);
     return submit(queue, submission, error);
 }
 
@@ -40,19 +38,13 @@ void submit_share_clock(struct mcomp_queue *queue)
     queue->shared_ns = clock_coarse_ns() + SHARED_TICKS * queue->grid->tick_ns;
 }
 
-/** Returns the deadline of an operation submitted now, based on the shared clock reading. */
-static inline uint64_t shared_deadline_ns(const struct mcomp_queue *queue, uint32_t timeout_ms)
-{
-    return queue->shared_ns + (uint64_t)timeout_ms * 1000000u;
-}
-
 /** Extends the deadlines that were computed from the shared clock reading by `late_ns`, after slow callbacks. The submission times are unknown, so every
  *  operation gets the full extension. */
 static __attribute__((noinline, cold)) void extend_deadlines(const struct mcomp_queue *queue, uint64_t late_ns)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++)
-        if (op->used && op->deadline_ns == shared_deadline_ns(queue, op->timeout_ms))
+        if (op->used && op->deadline_ns + (op->role == &role_step ? op->margin_ns : 0) == submit_shared_deadline_ns(queue, op->timeout_ms))
             op->deadline_ns += late_ns;
 }
 
@@ -93,7 +85,7 @@ static ALWAYS_INLINE struct op *submit_range(struct mcomp_queue *queue, enum wir
 
 static __attribute__((noinline)) enum mcomp_status set_deadline(struct op *op)
 {
-    op_set_deadline(op, deadline_ns(op->queue->grid, op->timeout_ms));
+    op_set_deadline(op, submit_deadline_ns(op->queue->grid, op->timeout_ms));
     return MCOMP_OK;
 }
 
@@ -114,9 +106,9 @@ static ALWAYS_INLINE enum mcomp_status submit_range_async(struct mcomp_queue *qu
     if (__builtin_expect(!op, 0))
         return submit_range_slow_path(queue, address, data, length, timeout_ms, callback, arg, error, kind);
     op->timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
-    if (queue->shared_ns == 0 || op->timeout_ms - COARSE_FROM_MS >= MCOMP_NO_TIMEOUT - COARSE_FROM_MS)
+    if (!submit_can_share_clock(queue, op->timeout_ms))
         return set_deadline(op);
-    op_set_deadline(op, shared_deadline_ns(queue, op->timeout_ms));
+    op_set_deadline(op, submit_shared_deadline_ns(queue, op->timeout_ms));
     return MCOMP_OK;
 }
 

@@ -17,6 +17,7 @@
 #include "client/conn/connect.h"
 #include "client/op.h"
 #include "client/submit.h"
+#include "net/wire/dict_response.h"
 #include "net/wire/plain.h"
 
 #define TURNS_MAX 64u             /* then other connections have their turn; the socket is still readable */
@@ -29,7 +30,8 @@
 
 #define BEHIND_BYTES 16u        /* that can be read behind the last response, whatever they are */
 #define MANY_ANSWERS 4          /* for fewer, a look at the clock for each call costs less */
-_Static_assert(BEHIND_BYTES >= WIRE_SHORT_RESPONSE_BYTES, "a response may be looked at before it is all there");
+_Static_assert(BEHIND_BYTES >= WIRE_SHORT_RESPONSE_BYTES && BEHIND_BYTES >= WIRE_RESPONSE_PADDING_BYTES,
+               "a response may be looked at before it is all there");
 
 enum received { RECEIVED_SOME, RECEIVED_ALL, RECEIVED_END };
 
@@ -114,7 +116,8 @@ static bool may_be_done(enum mcomp_status status)
 /** Returns true for requests that servers of version 0.3 do not know, or that may carry a step that they do not know. */
 static bool may_need_newer_server(const struct piece *piece)
 {
-    return piece->kind == WIRE_OP_EXECUTE || piece->kind == WIRE_OP_PREPARE || (piece->kind >= WIRE_OP_DICT_GET_MANY && piece->kind < WIRE_OP_COUNT);
+    return piece->kind == WIRE_OP_EXECUTE || piece->kind == WIRE_OP_EXECUTE_STEPS || piece->kind == WIRE_OP_PREPARE ||
+           (piece->kind >= WIRE_OP_DICT_GET_MANY && piece->kind < WIRE_OP_COUNT);
 }
 
 static void take_failure(struct conn *conn, struct piece *piece, const struct wire_response *response)
@@ -307,18 +310,25 @@ static uint64_t frame_limit(const struct conn *conn)
     return conn->state == CONN_READY ? conn->max_response + FRAME_OVERHEAD_BYTES : FRAME_OVERHEAD_BYTES;
 }
 
+/** Returns the piece with this id if a caller waits for its response on this connection, otherwise NULL. */
+static ALWAYS_INLINE struct piece *find_awaited(const struct conn *conn, uint64_t id)
+{
+    struct piece *piece = slots_find(&conn->queue->slots, id);
+    return piece && piece->conn == conn && piece->state == PIECE_SENT && !piece->unanswerable ? piece : NULL;
+}
+
 /** The piece that a short response is for, if there is nothing unusual about either. */
 static ALWAYS_INLINE struct piece *find_short(const struct conn *conn, const struct wire_short_response *answer)
 {
-    struct piece *piece = slots_find(&conn->queue->slots, answer->id);
-    if (!piece || piece->conn != conn || piece->state != PIECE_SENT || piece->unanswerable)
+    struct piece *piece = find_awaited(conn, answer->id);
+    if (!piece)
         return NULL;
     if (answer->data)
         return piece->kind == WIRE_OP_READ && piece->length == answer->data_bytes ? piece : NULL;
     return piece->kind == WIRE_OP_WRITE ? piece : NULL;
 }
 
-/** answered() for a short read or write, when there is nothing unusual about the connection. */
+/** answered() for a short read or write, a get or a step, when there is nothing unusual about the connection. */
 static ALWAYS_INLINE void end_short(struct conn *conn, struct piece *piece)
 {
     static const struct mcomp_completion good = {.status = MCOMP_OK};
@@ -338,6 +348,20 @@ static ALWAYS_INLINE void end_short(struct conn *conn, struct piece *piece)
         queue->deadline_ns = NEVER;
     queue->called_back++;
     callback(arg, &good);
+}
+
+/** Handles consecutive usual responses to gets and steps, and calls back. Returns the position of the first other or incomplete response. */
+static __attribute__((noinline)) const uint8_t *take_structure_responses(struct conn *conn, const uint8_t *at, const uint8_t *end)
+{
+    struct wire_usual_response response;
+    while (at < end && wire_decode_usual_response(at, end, &response)) {
+        struct piece *piece = find_awaited(conn, response.id);
+        if (!piece || piece->kind != response.request || !operations[response.request].take_usual(piece, response.result, response.end))
+            break;
+        at = response.end;
+        end_short(conn, piece);
+    }
+    return at;
 }
 
 /** Where in [at, end) the responses end that may be taken in few steps. */
@@ -361,6 +385,11 @@ static ALWAYS_INLINE bool take_all(struct conn *conn, const uint8_t *at, const u
             end_short(conn, piece);
             continue;
         }
+        const uint8_t *next = take_structure_responses(conn, at, usual);
+        if (next != at) {
+            at = next;
+            continue;
+        }
         uint64_t body;
         switch (wire_frame_peek(at, (size_t)(end - at), frame_limit(conn), &header, &body)) {
         case WIRE_FRAME_WHOLE:
@@ -382,7 +411,9 @@ static ALWAYS_INLINE bool take_all(struct conn *conn, const uint8_t *at, const u
 
 static bool take_answers(struct conn *conn, const uint8_t *at, size_t count)
 {
-    if (count >= (*at + 1u) * MANY_ANSWERS && *at < 0x80) /* if they are like the first, which is a short one */
+    ptrdiff_t first_bytes;
+    (void)wire_short_length(at, &first_bytes);
+    if (first_bytes < (ptrdiff_t)count / MANY_ANSWERS) /* if they are like the first */
         submit_share_clock(conn->queue);
     bool good = take_all(conn, at, at + count);
     if (conn->queue->shared_ns)

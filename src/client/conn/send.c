@@ -116,6 +116,12 @@ static inline bool is_range(const struct piece *piece)
     return piece->kind == WIRE_OP_READ || piece->kind == WIRE_OP_WRITE;
 }
 
+/** Returns true for the frequent requests, which are never joined with others and expire with their operation. */
+static inline bool is_simple(const struct piece *piece)
+{
+    return is_range(piece) || piece->kind == WIRE_OP_DICT_GET || piece->kind == WIRE_OP_EXECUTE_STEPS;
+}
+
 /** Returns the end of what stands in the batch; more may be in piece->behind. */
 static ALWAYS_INLINE uint8_t *put_range(uint8_t *at, struct piece *piece, const struct batch *batch)
 {
@@ -153,7 +159,7 @@ static void fill(struct conn *conn, struct batch *batch)
     struct piece *piece, *next = TAILQ_FIRST(&conn->line);
     while ((piece = next) && at <= limit && conn->under_way < WINDOW_PIECES) {
         uint64_t end_ns = piece->op->deadline_ns;
-        if (!is_range(piece) || piece->length > MESSAGE_BYTES_MIN || conn->under_way_bytes > WINDOW_BYTES - MESSAGE_BYTES_MIN) {
+        if (!is_simple(piece) || piece->length > MESSAGE_BYTES_MIN || conn->under_way_bytes > WINDOW_BYTES - MESSAGE_BYTES_MIN) {
             if (!(piece = make_request(conn, piece)))
                 break;
             next = piece;

@@ -27,7 +27,7 @@ struct wire_value dict_value_to_wire(const struct mcomp_value *value)
     return (struct wire_value){(enum wire_value_type)value->type, has_bytes ? value->data : NULL, has_bytes ? value->bytes : 0, value->integer, value->real};
 }
 
-enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+static ALWAYS_INLINE enum mcomp_status check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
 {
     if (value->bytes > VALUE_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
@@ -36,6 +36,11 @@ enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct w
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes, for which server.max_message = %" PRIu64 " is too small: use 2MiB or more",
                        value->bytes, mcomp_max_message(grid));
     return MCOMP_OK;
+}
+
+enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+{
+    return check_value_size(grid, value, err);
 }
 
 enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err)
@@ -50,17 +55,28 @@ enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
+static ALWAYS_INLINE enum mcomp_status check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
 {
-    enum mcomp_status status = dict_check_value_size(dict->grid, value, err);
+    enum mcomp_status status = check_value_size(dict->grid, value, err);
     if (status == MCOMP_OK && (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
-    return status == MCOMP_OK && !dict->allows_malformed ? dict_check_value_syntax(value, err) : status;
+    bool has_syntax = value->type == WIRE_VALUE_TEXT || value->type == WIRE_VALUE_JSON;
+    return status == MCOMP_OK && has_syntax && !dict->allows_malformed ? dict_check_value_syntax(value, err) : status;
+}
+
+enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
+{
+    return check_value(dict, value, err);
+}
+
+static inline bool is_valid_key_length(size_t key_bytes)
+{
+    return key_bytes > 0 && key_bytes <= KEY_BYTES_MAX;
 }
 
 enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err)
 {
-    if (key_bytes == 0 || key_bytes > KEY_BYTES_MAX)
+    if (!is_valid_key_length(key_bytes))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", key_bytes, KEY_BYTES_MAX);
     return MCOMP_OK;
 }
@@ -77,7 +93,7 @@ static struct wire_step build_key_step(enum wire_step_kind kind, const void *key
     return (struct wire_step){.kind = kind, .key = key, .key_bytes = key_bytes};
 }
 
-static struct wire_step build_put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms,
+static inline struct wire_step build_put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms,
                                        enum mcomp_put_condition condition,
                                const struct mcomp_value *before)
 {
@@ -149,7 +165,7 @@ static struct wire_step build_allow_step(enum wire_step_kind kind, const void *k
     return step;
 }
 
-static enum mcomp_status check_arguments(const struct mcomp_dict *dict, const struct wire_step *step, struct err *err)
+static ALWAYS_INLINE enum mcomp_status check_arguments(const struct mcomp_dict *dict, const struct wire_step *step, struct err *err)
 {
     bool is_add = step->kind == WIRE_STEP_ADD || step->kind == WIRE_STEP_ADD_IF_PRESENT;
     bool is_put = step->kind == WIRE_STEP_PUT || step->kind == WIRE_STEP_PUT_KEEP_EXPIRY;
@@ -157,16 +173,28 @@ static enum mcomp_status check_arguments(const struct mcomp_dict *dict, const st
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the increment is not a number: use mcomp_integer() or mcomp_real()");
     if (step->has_version && (step->if_absent || step->if_present))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a put has both a version and another condition: use only one of them");
-    return is_put ? dict_check_value(dict, &step->value, err) : MCOMP_OK;
+    return is_put ? check_value(dict, &step->value, err) : MCOMP_OK;
 }
 
-static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
+static __attribute__((noinline, cold)) enum mcomp_status reject_call(const struct err *reason, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
+    return region_set_error(&call, reason);
+}
+
+static __attribute__((noinline, cold)) enum mcomp_status reject_key_length(size_t key_bytes, struct mcomp_error *error)
+{
     struct err err;
-    bool is_valid = dict_check_key_length(step->key_bytes, &err) == MCOMP_OK && check_arguments(dict, step, &err) == MCOMP_OK;
-    return is_valid ? MCOMP_OK : region_set_error(&call, &err);
+    return dict_check_key_length(key_bytes, &err) == MCOMP_OK ? MCOMP_OK : reject_call(&err, error);
+}
+
+static ALWAYS_INLINE enum mcomp_status check_step(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
+{
+    struct err err;
+    if (!is_valid_key_length(step->key_bytes))
+        return reject_key_length(step->key_bytes, error);
+    return check_arguments(dict, step, &err) == MCOMP_OK ? MCOMP_OK : reject_call(&err, error);
 }
 
 /** Executes a step and waits for it. If the dictionary is full or has moved, refreshes its location and retries. */
@@ -187,8 +215,8 @@ static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step 
     }
 }
 
-static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_outputs outputs,
-                                       uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+static ALWAYS_INLINE enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_outputs outputs,
+                                                     uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     enum mcomp_status status = check_step(dict, &step, error);
     return status == MCOMP_OK ? dict_execute_async(queue, &dict->location, &step, &outputs, timeout_ms, callback, arg, error) : status;
@@ -388,7 +416,9 @@ enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, siz
 enum mcomp_status mcomp_queue_dict_get(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
+    if (!is_valid_key_length(key_bytes))
+        return reject_key_length(key_bytes, error);
+    return dict_get_async(queue, &dict->location, key, key_bytes, value, timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_put(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,

@@ -3,37 +3,78 @@
 #ifndef CLIENT_STRUCTURES_DICT_OPERATION_H
 #define CLIENT_STRUCTURES_DICT_OPERATION_H
 
+#include "client/engine.h"
 #include "client/structures/jobs_request.h"
 #include "client/txn/txn.h"
 #include "mcomp.pb-c.h"
 
-struct piece;
-struct submission;
-
+/** The fields that every call uses come first, to share few cache lines. */
 struct dict_request {
-    struct mcomp_txn txn;    /* used for steps, but not for gets */
     struct structure_location *location;
-    struct wire_part part;
-    struct dict_outputs outputs;
+    struct block_cache *cache; /* where the request's memory came from, or NULL for malloc() */
+    union {
+        mcomp_callback callback;      /* unused by a blocking call */
+        dict_callback *dict_callback; /* callback of dict_submit(), which also uses `result` and `value` */
+    };
+    void *arg;
+    size_t bytes;            /* length of `message` */
+    uint32_t wait_ms;        /* how long the node waits until a short step can commit */
+    int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
+    bool is_get;
     bool found;
     bool has_version;        /* the step's condition is a version */
     bool out_of_memory;      /* the request succeeded, but there was no memory for the value */
     bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
+    uint8_t size_class;      /* in `cache` */
+    struct wire_part part;
+    struct dict_outputs outputs;
     struct jobs_results jobs;
-    int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
-    union {
-        mcomp_callback callback;      /* NULL for a blocking call */
-        dict_callback *dict_callback; /* callback of dict_submit(), which also uses `result` and `value` */
-    };
     struct wire_dict_result result;
     struct mcomp_value value; /* owned; a copy of the bytes that a step has returned */
-    void *arg;
-    size_t bytes;
     uint8_t message[];       /* encoded Step or DictGet */
 };
 
-/** Encodes an Execute request with the step, following the contract of operation.encode. */
-uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request);
+/** Allocates a request for a step without outputs, with space for a message of `capacity` bytes. The caller must set `part`, `message` and `bytes`.
+ *  `queue` is the queue that will send it, or NULL for a blocking call. Returns NULL if out of memory. */
+static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue *queue, struct structure_location *location, size_t capacity)
+{
+    size_t bytes = sizeof(struct dict_request) + capacity;
+    unsigned size_class = block_class(bytes);
+    struct block_cache *cache = queue && size_class < BLOCK_CLASSES ? &queue->requests : NULL;
+    struct dict_request *request = cache ? block_alloc(cache, size_class) : malloc(bytes);
+    if (!request)
+        return NULL;
+    request->location = location;
+    request->cache = cache;
+    request->wait_ms = 0;
+    request->refusal = 0;
+    request->is_get = request->found = request->has_version = request->out_of_memory = request->is_job = false;
+    request->size_class = (uint8_t)size_class;
+    request->outputs = (struct dict_outputs){0};
+    return request;
+}
+
+/** Returns the connection to the request's node if a piece can be queued on it without allocating, checking or tracing anything. Otherwise returns NULL. */
+static ALWAYS_INLINE struct conn *dict_request_find_conn(const struct mcomp_queue *queue, const struct dict_request *request)
+{
+    const struct mcomp *grid = queue->grid;
+    if (request->part.address >= grid->bytes || !queue->slots.free || queue->trace)
+        return NULL;
+    return queue->conns[split_node(&grid->segment, request->part.address)];
+}
+
+/** Encodes an Execute request with the step, following the contract of operation.encode. Never fails. */
+static inline uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request)
+{
+    const uint8_t *message = request->message;
+    if (request->bytes > INLINE_BYTES) {
+        MC_ASSERT(request->wait_ms == 0);
+        piece->behind = message;
+        piece->behind_bytes = (uint32_t)request->bytes;
+        message = NULL;
+    }
+    return wire_put_step(out, piece->id, timeout_ms, lane, message, request->bytes, request->wait_ms);
+}
 
 /** Maps all the ways in which a node refuses a version to REFUSAL_VERSION: it may also report that the key is present or absent. */
 static inline int dict_normalize_refusal(int refusal, bool has_version)
@@ -44,14 +85,15 @@ static inline int dict_normalize_refusal(int refusal, bool has_version)
 
 /** Stores the StepResult of a committed step, or the reason for its refusal. Returns false if the response is malformed. */
 bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed);
+/** Stores the StepResult of a wire_usual_response. Returns false if it is malformed. */
+bool dict_handle_usual_step_result(struct dict_request *request, const uint8_t *result, const uint8_t *end);
 /** Stores the StepResult of a job queue step. Returns false if it is malformed. */
 bool jobs_handle_step_result(struct dict_request *request, const uint8_t *message, size_t bytes);
 
-/** Send a request, either blocking or with a callback, and free it when done. A step must have been set up with txn_init_step(). */
-MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
-                                           struct mcomp_error *error);
-MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
-                                             mcomp_callback callback, void *arg, struct mcomp_error *error);
+/** Send a request, either blocking or with a callback, and free it when done. */
+MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                             struct mcomp_error *error);
 
 /** Given an operation's callback and argument, returns the argument that its caller passed. dict_send_async() substitutes its own. */
 const void *dict_caller_arg(mcomp_callback callback, const void *arg);

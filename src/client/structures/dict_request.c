@@ -5,10 +5,11 @@
 
 #include "client/call.h"
 #include "client/direct/direct_dict.h"
-#include "client/operation_functions.h"
-#include "client/piece.h"
+#include "client/op.h"
 #include "client/structures/dict_operation.h"
 #include "client/submit.h"
+#include "client/txn/single_step.h"
+#include "net/wire/dict_response.h"
 
 /* ---- results ---- */
 
@@ -19,7 +20,7 @@ void mcomp_value_free(struct mcomp_value *value)
     *value = (struct mcomp_value){0};
 }
 
-bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to)
+static ALWAYS_INLINE bool copy_value(const struct wire_value *from, struct mcomp_value *to)
 {
     char *data = to->room > 0 ? (char *)to->data : NULL;
     if (from->bytes >= to->room) {
@@ -36,12 +37,17 @@ bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to)
     return true;
 }
 
-static void store_result(struct dict_request *request, const struct wire_dict_result *decoded)
+bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to)
+{
+    return copy_value(from, to);
+}
+
+static ALWAYS_INLINE void store_result(struct dict_request *request, const struct wire_dict_result *decoded)
 {
     const struct dict_outputs *outputs = &request->outputs;
     request->found = decoded->found;
     if (outputs->value)
-        request->out_of_memory = !dict_copy_value(&decoded->value, outputs->value);
+        request->out_of_memory = !copy_value(&decoded->value, outputs->value);
     if (outputs->allowance)
         *outputs->allowance = (struct mcomp_allowance){decoded->allowed, decoded->remaining, decoded->retry_after_ms};
     if (outputs->number)
@@ -54,21 +60,9 @@ static void store_result(struct dict_request *request, const struct wire_dict_re
         *outputs->result = *decoded;
 }
 
-bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed)
+static bool decode_step_result(struct dict_request *request, const uint8_t *message, size_t bytes)
 {
-    const uint8_t *message = result->step.data;
-    size_t bytes = result->step.bytes;
     struct wire_dict_result decoded;
-    if (!committed) {
-        request->refusal = dict_normalize_refusal(result->refusal, request->has_version);
-        return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
-    }
-    if (!message) { /* the result came in a Resolve response, which has a different layout */
-        message = result->answer.data;
-        bytes = result->answer.bytes;
-        if (!wire_step_result_find(&message, &bytes))
-            return false;
-    }
     if (request->is_job)
         return jobs_handle_step_result(request, message, bytes);
     if (!wire_decode_step_result(message, bytes, &decoded))
@@ -81,50 +75,65 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
     return true;
 }
 
-bool dict_handle_get_response(struct piece *piece, const struct wire_response *response)
+bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed)
+{
+    const uint8_t *message = result->step.data;
+    size_t bytes = result->step.bytes;
+    if (!committed) {
+        request->refusal = dict_normalize_refusal(result->refusal, request->has_version);
+        return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
+    }
+    if (!message) { /* the result came in a Resolve response, which has a different layout */
+        message = result->answer.data;
+        bytes = result->answer.bytes;
+        if (!wire_step_result_find(&message, &bytes))
+            return false;
+    }
+    return decode_step_result(request, message, bytes);
+}
+
+bool dict_handle_usual_step_result(struct dict_request *request, const uint8_t *result, const uint8_t *end)
 {
     struct wire_dict_result decoded;
-    if (!wire_decode_dict_get_result(response->data, response->data_bytes, &decoded))
+    if (request->is_job || !wire_decode_usual_step_result(result, end, &decoded))
+        return decode_step_result(request, result, (size_t)(end - result));
+    store_result(request, &decoded);
+    return true;
+}
+
+static bool decode_get_result(struct dict_request *request, const uint8_t *message, size_t bytes)
+{
+    struct wire_dict_result decoded;
+    if (!wire_decode_dict_get_result(message, bytes, &decoded))
         return false;
+    store_result(request, &decoded);
+    return true;
+}
+
+bool dict_handle_get_response(struct piece *piece, const struct wire_response *response)
+{
+    return decode_get_result(piece->op->dict, response->data, response->data_bytes);
+}
+
+bool dict_handle_usual_get_result(struct piece *piece, const uint8_t *result, const uint8_t *end)
+{
+    struct wire_dict_result decoded;
+    if (!wire_decode_usual_get_result(result, end, &decoded))
+        return decode_get_result(piece->op->dict, result, (size_t)(end - result));
     store_result(piece->op->dict, &decoded);
     return true;
 }
 
 /* ---- requests ---- */
 
-/** Returns a buffer for a frame with `bytes` of payload: `out` if it fits, otherwise a new allocation owned by the piece. Returns NULL if
- *  out of memory. */
-static uint8_t *frame_buffer(uint8_t *out, struct piece *piece, size_t bytes)
-{
-    if (bytes + WIRE_HEADER_BYTES <= REST_BYTES)
-        return out;
-    uint8_t *frame = malloc(bytes + WIRE_HEADER_BYTES);
-    piece->behind = frame;
-    piece->owned = frame;
-    return frame;
-}
-
-/** Completes a frame that ends at `end`. Returns the new end of the data in `out`. */
-static uint8_t *finish_frame(uint8_t *out, struct piece *piece, const uint8_t *frame, uint8_t *end)
-{
-    if (frame == out)
-        return end;
-    piece->behind_bytes = (uint32_t)(end - frame);
-    return out;
-}
-
-uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request)
-{
-    uint8_t *frame = frame_buffer(out, piece, request->bytes);
-    return frame ? finish_frame(out, piece, frame, wire_put_step(frame, piece->id, timeout_ms, lane, request->message, request->bytes,
-                                                                 request->txn.wait_ms)) : NULL;
-}
-
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     const struct dict_request *request = piece->op->dict;
-    uint8_t *frame = frame_buffer(out, piece, request->bytes);
-    return frame ? finish_frame(out, piece, frame, wire_put_dict_get(frame, piece->id, timeout_ms, request->message, request->bytes)) : NULL;
+    if (request->bytes <= INLINE_BYTES)
+        return wire_put_dict_get(out, piece->id, timeout_ms, request->message, request->bytes);
+    piece->behind = request->message;
+    piece->behind_bytes = (uint32_t)request->bytes;
+    return wire_put_dict_get(out, piece->id, timeout_ms, NULL, request->bytes);
 }
 
 bool dict_plan_get(struct op *op, const struct submission *submission)
@@ -145,34 +154,98 @@ enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *s
     return MCOMP_OK; /* the node validates the step */
 }
 
-/** Allocates and encodes a request, which the caller frees. Returns NULL if out of memory. */
-static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs)
+static inline void free_request(struct dict_request *request)
 {
-    struct dict_request *request = malloc(sizeof *request + wire_step_max_bytes(step));
+    if (request->cache)
+        block_free(request->cache, request, request->size_class);
+    else
+        free(request);
+}
+
+static ALWAYS_INLINE void find_part(struct structure_location *location, const void *key, size_t key_bytes, struct wire_part *part)
+{
+    if (!location_get_only_part(location, part))
+        *part = location_part_for_key(location, key, key_bytes);
+}
+
+/** Allocates and encodes a get, which has no outputs yet. Returns NULL if out of memory. */
+static ALWAYS_INLINE struct dict_request *build_get(struct mcomp_queue *queue, struct structure_location *location, const void *key, size_t key_bytes)
+{
+    struct dict_request *request = dict_request_create(queue, location, WIRE_HEADER_BYTES + key_bytes);
     if (!request)
         return NULL;
-    if (step->kind != WIRE_STEP_CLEAR)
-        step->part = location_part_for_key(location, step->key, step->key_bytes);
-    request->location = location;
-    request->part = step->part;
-    request->outputs = *outputs;
-    request->found = request->out_of_memory = false;
-    request->has_version = step->has_version;
-    request->is_job = false;
-    request->refusal = 0;
-    uint8_t *end = step->kind == WIRE_STEP_GET ? wire_dict_get_put(request->message, &step->part, step->key, step->key_bytes) :
-                                                 wire_step_put(request->message, step);
-    request->bytes = (size_t)(end - request->message);
-    if (step->kind != WIRE_STEP_GET)
-        txn_init_step(&request->txn, grid, request, step->part.address, step->part.length, request->bytes);
+    find_part(location, key, key_bytes, &request->part);
+    request->is_get = true;
+    request->bytes = (size_t)(wire_dict_get_put(request->message, &request->part, key, key_bytes) - request->message);
     return request;
 }
 
-static struct submission build_submission(struct mcomp *grid, struct dict_request *request, const struct wire_step *step)
+/** Like build_get(), for a step or a get. Sets step->part. */
+static ALWAYS_INLINE struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step)
 {
-    if (step->kind == WIRE_STEP_GET)
-        return (struct submission){.kind = WIRE_OP_DICT_GET, .node = split_node(&grid->segment, step->part.address), .dict = request};
-    return (struct submission){.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
+    if (step->kind == WIRE_STEP_GET) {
+        struct dict_request *request = build_get(queue, location, step->key, step->key_bytes);
+        if (request)
+            step->part = request->part;
+        return request;
+    }
+    struct dict_request *request = dict_request_create(queue, location, wire_step_max_bytes(step));
+    if (!request)
+        return NULL;
+    if (step->kind != WIRE_STEP_CLEAR)
+        find_part(location, step->key, step->key_bytes, &step->part);
+    request->has_version = step->has_version;
+    request->bytes = (size_t)(wire_step_put(request->message, step) - request->message);
+    request->part = step->part;
+    return request;
+}
+
+static struct submission build_submission(const struct mcomp *grid, struct dict_request *request)
+{
+    if (request->is_get)
+        return (struct submission){.kind = WIRE_OP_DICT_GET, .node = split_node(&grid->segment, request->part.address), .dict = request};
+    return (struct submission){.kind = WIRE_OP_EXECUTE_STEPS, .address = request->part.address, .length = request->part.length, .dict = request};
+}
+
+/** Submits a request if that needs neither memory nor a new connection or session. Otherwise returns false, having done nothing. */
+static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_request *request, bool is_get, uint32_t timeout_ms, mcomp_callback callback)
+{
+    struct conn *conn = dict_request_find_conn(queue, request);
+    struct lane *lane = NULL;
+    if (!conn || !queue->free_ops || queue->closing)
+        return false;
+    if (!is_get && !(lane = single_step_reserve(conn, request, queue->running ? queue->now_ns : clock_coarse_ns())))
+        return false;
+    timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
+    uint64_t deadline_ns = submit_can_share_clock(queue, timeout_ms) ? submit_shared_deadline_ns(queue, timeout_ms)
+                                                                     : submit_deadline_ns(queue->grid, timeout_ms);
+    struct op *op = op_alloc(queue, &role_plain, is_get ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS);
+    op->callback = callback;
+    op->arg = request;
+    op->timeout_ms = timeout_ms;
+    op->range = (struct span_range){0};
+    queue->pending++;
+    if (is_get) {
+        op->dict = request;
+        op_set_deadline(op, deadline_ns);
+        conn_append(conn, piece_alloc(&queue->slots, op, conn, WIRE_OP_DICT_GET));
+    } else {
+        single_step_start(op, conn, lane, request, deadline_ns, (uint64_t)timeout_ms * 1000000u);
+    }
+    return true;
+}
+
+/** Submits a request, whose completion calls `callback` with the request. Frees the request on failure. */
+static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback,
+                                        struct mcomp_error *error)
+{
+    if (try_submit(queue, request, request->is_get, timeout_ms, callback))
+        return MCOMP_OK;
+    struct submission submission = build_submission(queue->grid, request);
+    enum mcomp_status status = submit_async(queue, &submission, timeout_ms, callback, request, error);
+    if (status != MCOMP_OK)
+        free_request(request);
+    return status;
 }
 
 /* ---- completion ---- */
@@ -202,7 +275,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_FULL:
         return report_stale(request, true, error);
     case MCOMP__V1__REFUSAL__REFUSAL_NO_JOB:
-        if (request->jobs.none)
+        if (request->is_job && request->jobs.none)
             *request->jobs.none = true;
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no job that can be taken now");
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST:
@@ -230,11 +303,11 @@ static enum mcomp_status translate_status(const struct dict_request *request, en
     return status == MCOMP_NOT_FOUND ? report_stale(request, false, error) : status;
 }
 
-enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = translate_status(request, call_sync(grid, submission, timeout_ms, NULL, error), error);
-    free(request);
+    struct submission submission = build_submission(grid, request);
+    enum mcomp_status status = translate_status(request, call_sync(grid, &submission, timeout_ms, NULL, error), error);
+    free_request(request);
     return status;
 }
 
@@ -257,26 +330,39 @@ enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_locatio
     bool needs_only_value = step->kind == WIRE_STEP_GET && !outputs->version && !outputs->left_ms;
     if (needs_only_value && grid->local && try_direct_get(grid, location, step, outputs, &status, error))
         return status;
-    struct dict_request *request = build_request(grid, location, step, outputs);
+    struct dict_request *request = build_request(NULL, location, step);
     if (!request)
         return error_memory(error);
-    struct submission submission = build_submission(grid, request, step);
-    return dict_send_sync(grid, request, &submission, timeout_ms, error);
+    request->outputs = *outputs;
+    return dict_send_sync(grid, request, timeout_ms, error);
+}
+
+/** Frees the request, and calls its caller back. */
+static inline void complete_request(struct dict_request *request, const struct mcomp_completion *completion)
+{
+    mcomp_callback callback = request->callback;
+    void *arg = request->arg;
+    free_request(request);
+    callback(arg, completion);
+}
+
+/* Not inlined, so that a success needs no stack frame for the error. */
+static __attribute__((noinline)) void fail_request(struct dict_request *request, const struct mcomp_completion *completion)
+{
+    struct mcomp_error error;
+    if (completion->error)
+        error = *completion->error;
+    const struct mcomp_completion result = {.status = translate_status(request, completion->status, &error), .error = &error};
+    complete_request(request, &result);
 }
 
 static void on_request_done(void *arg, const struct mcomp_completion *completion)
 {
     struct dict_request *request = arg;
-    struct mcomp_completion result = {.status = completion->status};
-    struct mcomp_error error;
-    if (completion->error)
-        error = *completion->error;
-    result.status = translate_status(request, completion->status, &error);
-    result.error = result.status == MCOMP_OK ? NULL : &error;
-    mcomp_callback callback = request->callback;
-    arg = request->arg;
-    free(request);
-    callback(arg, &result);
+    if (completion->status != MCOMP_OK || request->out_of_memory || (!request->found && request->outputs.must_find))
+        fail_request(request, completion);
+    else
+        complete_request(request, completion);
 }
 
 const void *dict_caller_arg(mcomp_callback callback, const void *arg)
@@ -284,27 +370,51 @@ const void *dict_caller_arg(mcomp_callback callback, const void *arg)
     return callback == on_request_done ? ((const struct dict_request *)arg)->arg : arg;
 }
 
-enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
-                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
+static __attribute__((noinline)) enum mcomp_status check_and_submit(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms,
+                                                                    struct mcomp_error *error)
+{
+    enum mcomp_status status = location_check_grid(request->location, queue->grid, error);
+    if (status == MCOMP_OK)
+        return submit_request(queue, request, timeout_ms, on_request_done, error);
+    free_request(request);
+    return status;
+}
+
+static ALWAYS_INLINE enum mcomp_status send_async(struct mcomp_queue *queue, struct dict_request *request, bool is_get, uint32_t timeout_ms,
+                                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     request->callback = callback;
     request->arg = arg;
-    enum mcomp_status status = location_check_grid(request->location, queue->grid, error);
-    if (status == MCOMP_OK)
-        status = submit_async(queue, submission, timeout_ms, on_request_done, request, error);
-    if (status != MCOMP_OK)
-        free(request);
-    return status;
+    if (request->location->grid == queue->grid && try_submit(queue, request, is_get, timeout_ms, on_request_done))
+        return MCOMP_OK;
+    return check_and_submit(queue, request, timeout_ms, error);
+}
+
+enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                  struct mcomp_error *error)
+{
+    return send_async(queue, request, request->is_get, timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs,
                                      uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct dict_request *request = build_request(queue->grid, location, step, outputs);
+    struct dict_request *request = build_request(queue, location, step);
     if (!request)
         return error_memory(error);
-    struct submission submission = build_submission(queue->grid, request, step);
-    return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
+    request->outputs = *outputs;
+    return send_async(queue, request, request->is_get, timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status dict_get_async(struct mcomp_queue *queue, struct structure_location *location, const void *key, size_t key_bytes, struct mcomp_value *value,
+                                 uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    struct dict_request *request = build_get(queue, location, key, key_bytes);
+    if (!request)
+        return error_memory(error);
+    request->outputs.value = value;
+    request->outputs.must_find = true;
+    return send_async(queue, request, true, timeout_ms, callback, arg, error);
 }
 
 static void on_submitted_request_done(void *arg, const struct mcomp_completion *completion)
@@ -322,24 +432,20 @@ static void on_submitted_request_done(void *arg, const struct mcomp_completion *
     }
     request->dict_callback(request->arg, &done);
     mcomp_value_free(&request->value);
-    free(request);
+    free_request(request);
 }
 
 enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, uint32_t timeout_ms,
                               dict_callback *callback, void *arg, struct mcomp_error *error)
 {
-    struct dict_request *request = build_request(queue->grid, location, step, &(struct dict_outputs){0});
+    struct dict_request *request = build_request(queue, location, step);
     if (!request)
         return error_memory(error);
     request->outputs.result = &request->result;
     request->value = (struct mcomp_value){0};
     request->dict_callback = callback;
     request->arg = arg;
-    struct submission submission = build_submission(queue->grid, request, step);
-    enum mcomp_status status = submit_async(queue, &submission, timeout_ms, on_submitted_request_done, request, error);
-    if (status != MCOMP_OK)
-        free(request);
-    return status;
+    return submit_request(queue, request, timeout_ms, on_submitted_request_done, error);
 }
 
 /* ---- opening ---- */

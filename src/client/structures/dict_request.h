@@ -1,72 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sends dictionary and event log requests to the node that holds the structure, and tracks its location. For job queues, see jobs_request.h. */
+/** Sends dictionary and event log requests to the node that holds the structure. For job queues, see jobs_request.h. */
 #ifndef CLIENT_STRUCTURES_DICT_REQUEST_H
 #define CLIENT_STRUCTURES_DICT_REQUEST_H
 
-#include <pthread.h>
-
-#include "base/err.h"
-#include "base/hash_range.h"
+#include "client/structures/location.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
-#include "net/wire/dict.h"
-
-enum location_kind { LOCATION_DICT, LOCATION_JOBS, LOCATION_LOG };
-
-/** Cached location of one part of a structure. */
-struct part_location {
-    struct wire_part part;
-    struct hash_range range; /* the keys that the part owns */
-    uint32_t number;         /* the K of "dict-K/NAME", or 0 */
-    bool is_ranged;          /* the range is part of the id; see hash_range_toggle_id() */
-    bool failed;             /* the node reported that the part is full or missing */
-    bool full;               /* the node reported that the part is full at this length */
-};
-
-/** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and the constants is zero. */
-struct structure_location {
-    enum location_kind kind;              /* never changes */
-    const struct mcomp *grid;             /* the handle that opened the structure; never changes */
-    /* Looks the location up again if it is stale. Never changes. */
-    enum mcomp_status (*refresh)(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error);
-    pthread_mutex_t lock;                 /* guards the fields below */
-    struct part_location first;
-    struct part_location *later;          /* owned; the other parts of a dictionary, sorted by hash range */
-    uint32_t later_count;
-    uint32_t stale_count, resolved_count; /* how often a part was reported full or missing, and that count at the start of the last lookup */
-};
-
-/** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the same grid name and node addresses.
- *  Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error);
-
-/** Returns the part that owns a hash. A job queue or event log has one part for all hashes. */
-struct part_location location_find_part(struct structure_location *location, uint32_t hash);
-
-/** Return the part that holds a key, given the key or its location_hash_key(). */
-struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes);
-struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash);
-uint32_t location_hash_key(const void *key, size_t key_bytes);
-
-/** Returns a copy of all parts, sorted by hash range, and their number in *count. The caller frees it. Returns NULL if out of memory. */
-struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count);
-
-/** Marks the location as stale because `part` was full or missing. Does nothing if the part has already been replaced. */
-void location_mark_stale(struct structure_location *location, const struct wire_part *part, bool full);
-
-/** Returns true if the location must be looked up again, or if `part` (may be NULL) is no longer one of its parts. */
-bool location_is_stale(struct structure_location *location, const struct wire_part *part);
-
-/** Returns true if a part that was full or missing begins in this range. */
-bool location_has_failed_part(struct structure_location *location, struct hash_range range);
-
-/** Finds a part that is marked full, clears the mark, and returns its number and length. Returns false if there is none. */
-bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length);
-
-/** Call location_stale_count() before a lookup, and pass its result to location_update() afterwards. location_update() takes ownership of `later`. */
-uint32_t location_stale_count(struct structure_location *location);
-void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
-                     uint32_t resolved_count);
 
 /** Where to store the results of a step. */
 struct dict_outputs {
@@ -88,6 +27,10 @@ MUST_CHECK enum mcomp_status dict_execute_sync(struct mcomp *grid, struct struct
 MUST_CHECK enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step,
                                                 const struct dict_outputs *outputs, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                 struct mcomp_error *error);
+
+/** Like dict_execute_async() for a get that must find its key, and needs only the value. */
+MUST_CHECK enum mcomp_status dict_get_async(struct mcomp_queue *queue, struct structure_location *location, const void *key, size_t key_bytes,
+                                            struct mcomp_value *value, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error);
 
 /** How a step or a get has ended. */
 struct dict_completion {

@@ -87,44 +87,40 @@ uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)
 }
 
 /** Allocates and encodes a request, which is freed once it has been sent. Returns NULL if out of memory. */
-static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct jobs_step *step)
+static struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step)
 {
     char reason[MCOMP_JOB_ERROR_MAX];
     const struct wire_job_step converted = convert_step(step, reason);
     step->part = location_part_for_hash(location, 0);
     if (step->queue_id)
         step->part.id = step->queue_id;
-    struct dict_request *request = calloc(1, sizeof *request + wire_job_step_max_bytes(&converted));
+    struct dict_request *request = dict_request_create(queue, location, wire_job_step_max_bytes(&converted));
     if (!request)
         return NULL;
-    request->location = location;
     request->part = step->part;
     request->is_job = true;
     request->jobs = step->results;
     request->bytes = (size_t)(wire_job_step_put(request->message, &step->part, &converted) - request->message);
-    txn_init_step(&request->txn, grid, request, step->part.address, step->part.length, request->bytes);
-    request->txn.wait_ms = step->wait_ms;
+    request->wait_ms = step->wait_ms;
     return request;
 }
 
 enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    struct dict_request *request = build_request(grid, location, step);
+    struct dict_request *request = build_request(NULL, location, step);
     if (!request)
         return error_memory(error);
-    struct submission submission = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
-    return dict_send_sync(grid, request, &submission, timeout_ms, error);
+    return dict_send_sync(grid, request, timeout_ms, error);
 }
 
 enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
                                      mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct dict_request *request = build_request(queue->grid, location, step);
+    struct dict_request *request = build_request(queue, location, step);
     if (!request)
         return error_memory(error);
-    struct submission submission = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
-    return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
+    return dict_send_async(queue, request, timeout_ms, callback, arg, error);
 }
 
 bool jobs_node_is_unreachable(const struct mcomp_queue *queue, const struct wire_part *part)

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Caches the location of a dictionary, job queue or event log, and tracks when it is stale. */
+#include "client/structures/location.h"
+
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/crc32.h"
 #include "client/engine.h"
-#include "client/structures/dict_request.h"
 
 enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error)
 {
@@ -54,15 +54,14 @@ struct part_location location_find_part(struct structure_location *location, uin
 
 struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash)
 {
-    return location_find_part(location, hash).part;
+    struct wire_part part;
+    return location_get_only_part(location, &part) ? part : location_find_part(location, hash).part;
 }
 
 struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes)
 {
-    pthread_mutex_lock(&location->lock);
-    struct wire_part part = location->later_count ? part_of_hash(location, crc32_compute(key, key_bytes))->part : location->first.part;
-    pthread_mutex_unlock(&location->lock);
-    return part;
+    struct wire_part part;
+    return location_get_only_part(location, &part) ? part : location_find_part(location, location_hash_key(key, key_bytes)).part;
 }
 
 struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count)
@@ -138,6 +137,20 @@ uint32_t location_stale_count(struct structure_location *location)
     return stale_count;
 }
 
+/** Updates the copy for location_get_only_part(). A reader that sees one of the new fields also sees that the sequence number has changed. */
+static void publish_only_part_locked(struct structure_location *location)
+{
+    struct only_part *only = &location->only;
+    uint64_t invalid = (atomic_load_explicit(&only->sequence, memory_order_relaxed) | 1) + 1;
+    atomic_store_explicit(&only->sequence, invalid, memory_order_relaxed);
+    if (location->later_count > 0)
+        return;
+    atomic_store_explicit(&only->address, location->first.part.address, memory_order_release);
+    atomic_store_explicit(&only->length, location->first.part.length, memory_order_release);
+    atomic_store_explicit(&only->id, location->first.part.id, memory_order_release);
+    atomic_store_explicit(&only->sequence, invalid + 1, memory_order_release);
+}
+
 void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
                      uint32_t resolved_count)
 {
@@ -147,6 +160,7 @@ void location_update(struct structure_location *location, const struct part_loca
     location->later = later;
     location->later_count = later_count;
     location->resolved_count = resolved_count;
+    publish_only_part_locked(location);
     pthread_mutex_unlock(&location->lock);
     free(old);
 }

@@ -7,12 +7,14 @@
 #include "client/conn/send.h"
 #include "client/op.h"
 
-static void free_session(struct session *session)
+void session_free(struct session *session)
 {
     struct session **at = &session->conn->sessions.first;
     while (*at != session)
         at = &(*at)->next;
     *at = session->next;
+    if (session->conn->sessions.recent == session)
+        session->conn->sessions.recent = NULL;
     free(session);
 }
 
@@ -59,7 +61,7 @@ static void open_new_session(struct conn *conn)
     session->next = conn->sessions.first;
     conn->sessions.first = session;
     if (!send_open_session(session))
-        free_session(session);
+        session_free(session);
 }
 
 /** Returns true if the node may have discarded the session. */
@@ -113,7 +115,7 @@ void sessions_cancel_opening(struct conn *conn)
         if (session->state != SESSION_OPENING || TAILQ_FIRST(&session->op->pieces)->state != PIECE_WAITING)
             continue;
         op_end_internal(session->op);
-        free_session(session);
+        session_free(session);
     }
 }
 
@@ -165,7 +167,7 @@ static void on_session_failed(struct piece *piece, enum mcomp_outcome outcome, c
     conn->sessions.retry_ns = conn->queue->now_ns + conn_backoff_ns(conn, conn->sessions.failures);
     piece_drop(piece);
     op_end_internal(session->op);
-    free_session(session);
+    session_free(session);
     conn->queue->on_session(conn, false);
 }
 
@@ -183,33 +185,7 @@ struct lane *lane_acquire(struct conn *conn)
 {
     struct session *session = conn->sessions.next;
     MC_ASSERT(session && session->free_lanes);
-    struct lane *lane = session->free_lanes;
-    session->free_lanes = lane->next_free;
-    session->busy++;
-    lane->sequence++;
-    return lane;
-}
-
-void lane_release(struct lane *lane, bool finished)
-{
-    struct session *session = lane->session;
-    MC_ASSERT(session->busy > 0);
-    session->busy--;
-    if (!finished)
-        session->state = SESSION_DEAD;
-    if (session->state == SESSION_OPEN) {
-        lane->next_free = session->free_lanes;
-        session->free_lanes = lane;
-    } else if (session->busy == 0) {
-        free_session(session);
-    }
-}
-
-void lane_record_contact(struct lane *lane)
-{
-    struct session *session = lane->session;
-    session->contact_ns = session->conn->queue->now_ns;
-    session->epoch = session->conn->epoch;
+    return session_acquire_lane(session);
 }
 
 /* ---- closing ---- */
@@ -233,6 +209,6 @@ void sessions_close(struct conn *conn)
             send_close(conn, session);
         if (session->state == SESSION_OPENING)
             op_end_internal(session->op);
-        free_session(session);
+        session_free(session);
     }
 }

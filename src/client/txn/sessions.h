@@ -44,8 +44,39 @@ struct session {
  *  queue->on_session() is called when that completes. */
 bool conn_has_free_lane(struct conn *conn);
 
-/** Acquires the lane that conn_has_free_lane() has just found, and advances its sequence number. */
+/** Acquires a free lane of an open session, and advances its sequence number. */
+static inline struct lane *session_acquire_lane(struct session *session)
+{
+    struct lane *lane = session->free_lanes;
+    session->free_lanes = lane->next_free;
+    session->busy++;
+    lane->sequence++;
+    return lane;
+}
+
+/** Acquires the lane that conn_has_free_lane() has just found. */
 struct lane *lane_acquire(struct conn *conn);
+
+/** Returns true if the session has a free lane, and was in contact so recently that it cannot have expired. `now_ns` may lag by a tick. */
+static inline bool session_is_ready(const struct session *session, uint64_t now_ns)
+{
+    return session->free_lanes && session->state == SESSION_OPEN && now_ns < session->contact_ns + SESSION_LOST_NS;
+}
+
+/** Acquires a lane of a recently used session. Returns NULL if there is none; conn_has_free_lane() may still find or open another. */
+static inline struct lane *lane_try_acquire(struct conn *conn, uint64_t now_ns)
+{
+    struct session *session = conn->sessions.recent;
+    if (session && session_is_ready(session, now_ns))
+        return session_acquire_lane(session);
+    for (session = conn->sessions.first; session; session = session->next) {
+        if (session_is_ready(session, now_ns)) {
+            conn->sessions.recent = session;
+            return session_acquire_lane(session);
+        }
+    }
+    return NULL;
+}
 
 /** Returns the id under which the node knows the lane's transaction. */
 static inline struct lane_id lane_id(const struct lane *lane)
@@ -53,11 +84,33 @@ static inline struct lane_id lane_id(const struct lane *lane)
     return (struct lane_id){lane->session->number, lane->number, lane->session->generation, lane->sequence};
 }
 
+/** Unlinks and frees a session that has no lane in use and no request in flight. */
+void session_free(struct session *session);
+
 /** Releases a lane. Set `finished` only if no node can query its transaction any more; otherwise the session is abandoned. */
-void lane_release(struct lane *lane, bool finished);
+static inline void lane_release(struct lane *lane, bool finished)
+{
+    struct session *session = lane->session;
+    MC_ASSERT(session->busy > 0);
+    session->busy--;
+    if (!finished)
+        session->state = SESSION_DEAD;
+    if (session->state == SESSION_OPEN) {
+        lane->next_free = session->free_lanes;
+        session->free_lanes = lane;
+        session->conn->sessions.recent = session;
+    } else if (session->busy == 0) {
+        session_free(session);
+    }
+}
 
 /** Records that the node has responded about this lane's session. */
-void lane_record_contact(struct lane *lane);
+static inline void lane_record_contact(const struct lane *lane)
+{
+    struct session *session = lane->session;
+    session->contact_ns = session->conn->queue->now_ns;
+    session->epoch = session->conn->epoch;
+}
 
 /** Cancels unsent OpenSession requests, once no transaction is waiting for a session on this node. */
 void sessions_cancel_opening(struct conn *conn);

@@ -76,7 +76,7 @@ struct txn_run {
     uint32_t error_node;
     struct err error;
 
-    /* Inline storage for the transaction of a fetch-and-add or compare-and-swap, which avoids an allocation. */
+    /* Inline storage for the transaction of a step, fetch-and-add or compare-and-swap, which avoids an allocation. */
     struct mcomp_txn own;
     struct txn_verdict own_verdict;
     uint64_t *own_before;

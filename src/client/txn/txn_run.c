@@ -5,21 +5,25 @@
 
 #include "base/le.h"
 #include "client/trace.h"
+#include "client/txn/single_step.h"
 #include "client/txn/txn_internal.h"
 #include "client/txn/txn_steps.h"
 
-#define VOTE_MARGIN_NS 200000000u /* before the deadline, at most: time to find out what became of an EXECUTE that waits for a lock */
-
 /* ---- memory ---- */
+
+static struct txn_run *pop_free_run(struct mcomp_queue *queue)
+{
+    struct txn_run *run = queue->free_runs;
+    queue->free_runs = run->next_free;
+    return run;
+}
 
 static struct txn_run *take_run(struct mcomp_queue *queue)
 {
-    struct txn_run *run = queue->free_runs;
-    if (run)
-        queue->free_runs = run->next_free;
-    else
-        run = malloc(sizeof *run);
-    return run;
+    if (queue->spare_runs == 0)
+        return malloc(sizeof(struct txn_run));
+    queue->spare_runs--;
+    return pop_free_run(queue);
 }
 
 static void give_run(struct txn_run *run)
@@ -28,6 +32,7 @@ static void give_run(struct txn_run *run)
     run->txn->under_way = false;
     run->next_free = queue->free_runs;
     queue->free_runs = run;
+    queue->spare_runs++;
 }
 
 void transact_close(struct mcomp_queue *queue)
@@ -89,7 +94,7 @@ uint64_t run_vote_end_ns(const struct txn_run *run)
     if (run->deadline_ns == NEVER)
         return NEVER;
     uint64_t left_ns = run->deadline_ns > now_ns ? run->deadline_ns - now_ns : 0;
-    return run->deadline_ns - (left_ns / 4 < VOTE_MARGIN_NS ? left_ns / 4 : VOTE_MARGIN_NS);
+    return run->deadline_ns - vote_margin_ns(left_ns);
 }
 
 void run_record_error(struct txn_run *run, uint32_t node, const struct err *why)
@@ -166,6 +171,8 @@ void transact_interrupt(struct mcomp_queue *queue)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
+        if (op->used && op->role == &role_step)
+            run_promote_step(op);
         if (op->used && op->role == &role_run)
             run_interrupt(op->run);
     }
@@ -308,20 +315,24 @@ void run_refuse(const struct submission *wanted, struct mcomp_error *error)
     txn_spans(wanted->txn, MCOMP_NOT_DONE, error);
 }
 
-static struct txn_run *new_run(struct op *op, const struct submission *wanted)
+static void init_run(struct txn_run *run, struct op *op, uint64_t deadline_ns)
 {
-    struct txn_run *run = take_run(op->queue);
-    if (!run)
-        return NULL;
     op->run = run;
     run->op = op;
-    run->deadline_ns = wanted->deadline_ns;
+    run->deadline_ns = deadline_ns;
     run->attempts = 0;
     run->refused = run->has_error = false;
     run->state = RUN_BACKING_OFF;
     run->turn = NULL;
     run->reason = LANE_REASON_NONE; /* its time may be over before the first attempt */
     run->aborting_node = MCOMP_NO_NODE;
+}
+
+static struct txn_run *new_run(struct op *op, const struct submission *wanted)
+{
+    struct txn_run *run = take_run(op->queue);
+    if (run)
+        init_run(run, op, wanted->deadline_ns);
     return run;
 }
 
@@ -347,6 +358,35 @@ bool run_plan(struct op *op, const struct submission *wanted)
     if (run)
         begin(run, wanted->txn);
     return run;
+}
+
+static struct mcomp_txn *build_step_txn(struct txn_run *run, struct dict_request *request)
+{
+    txn_init_step(&run->own, run->op->queue->grid, request, request->part.address, request->part.length, request->bytes);
+    return &run->own;
+}
+
+bool run_plan_step(struct op *op, const struct submission *submission)
+{
+    struct txn_run *run = new_run(op, submission);
+    if (run)
+        begin(run, build_step_txn(run, submission->dict));
+    return run;
+}
+
+void run_promote_step(struct op *op)
+{
+    struct dict_request *request = op->dict;
+    struct txn_run *run = pop_free_run(op->queue);
+    MC_ASSERT(op->role == &role_step);
+    op->role = &role_run;
+    init_run(run, op, op->deadline_ns + op->margin_ns);
+    run->txn = build_step_txn(run, request);
+    run->txn->under_way = true;
+    run->attempts = 1;
+    run->lane = op->lane;
+    run->state = RUN_FAST_PATH;
+    TAILQ_FIRST(&op->pieces)->kind = WIRE_OP_EXECUTE;
 }
 
 /** A word's transaction, without any memory but the run's. */
@@ -460,10 +500,16 @@ void run_detach(struct txn_run *run, struct txn_attempt *attempt)
     attempt_detach(attempt);
 }
 
+/** Returns true for a fetch-and-add or compare-and-swap. */
+static bool is_word_operation(const struct txn_run *run)
+{
+    return run->txn == &run->own && !run->own.step;
+}
+
 /** A swap that found another value says which, as long as the node tells it. */
 static bool take_found(struct txn_run *run)
 {
-    if (run->txn != &run->own)
+    if (!is_word_operation(run))
         return true;
     if (!run->own.judged || !run->own_verdict.known)
         return false;
@@ -473,7 +519,7 @@ static bool take_found(struct txn_run *run)
 
 static void compare_failed(struct txn_run *run)
 {
-    if (run->txn == &run->own) {
+    if (is_word_operation(run)) {
         finish(run, MCOMP_TXN_COMMITTED); /* to who asked for a swap, that is a success */
         return;
     }

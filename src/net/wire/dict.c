@@ -4,13 +4,14 @@
 
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/le.h"
 #include "net/wire/jobs.h"
 #include "net/wire/txn_fields.h"
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
 #define FIXED64_BYTES 8u
-#define STEP_OVERHEAD_MAX 160u /* maximum size of a step, excluding its key and data */
+#define GET_ENVELOPE_BYTES 10u /* usual size of the fields around a DictGet */
 
 /* ---- writing ---- */
 
@@ -33,16 +34,18 @@ static uint64_t zigzag_encode(int64_t value)
     return ((uint64_t)value << 1) ^ (value < 0 ? UINT64_MAX : 0);
 }
 
-static uint8_t *put_bytes_field(uint8_t *out, uint8_t tag, const uint8_t *data, size_t bytes)
+static ALWAYS_INLINE uint8_t *put_bytes_field(uint8_t *out, uint8_t tag, const uint8_t *data, size_t bytes)
 {
     out = length_put(out, tag, bytes);
-    if (bytes > 0)
+    if (bytes <= 32)
+        bytes_copy_short(out, data, bytes);
+    else
         memcpy(out, data, bytes);
     return out + bytes;
 }
 
 /** Encodes a number as a oneof field, which is written even if it is 0. */
-static uint8_t *put_number_field(uint8_t *out, unsigned integer_field, const struct wire_value *value)
+static ALWAYS_INLINE uint8_t *put_number_field(uint8_t *out, unsigned integer_field, const struct wire_value *value)
 {
     if (value->type == WIRE_VALUE_REAL)
         return put_fixed64_field(out, TAG_FIXED64(integer_field + 1), double_to_bits(value->real));
@@ -50,7 +53,7 @@ static uint8_t *put_number_field(uint8_t *out, unsigned integer_field, const str
     return varint_put(out + 1, zigzag_encode(value->integer));
 }
 
-static uint8_t *put_value_message(uint8_t *out, const struct wire_value *value)
+static ALWAYS_INLINE uint8_t *put_value_message(uint8_t *out, const struct wire_value *value)
 {
     size_t width = varint_size(value->bytes);
     uint8_t *begin = out + width;
@@ -59,23 +62,20 @@ static uint8_t *put_value_message(uint8_t *out, const struct wire_value *value)
     return length_fill(out, begin, put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
 }
 
-static uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
+static ALWAYS_INLINE uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
 {
     uint8_t *begin = out + 1 + SHORT_BYTES;
     uint8_t *end = field_put(field_put(begin, TAG_VARINT_1, part->address), TAG_VARINT_2, part->length);
-    *out = TAG_BYTES_1;
-    return length_fill(out + 1, begin, put_fixed64_field(end, TAG_FIXED64(3), part->id), 0);
+    end = put_fixed64_field(end, TAG_FIXED64(3), part->id);
+    out[0] = TAG_BYTES_1;
+    out[1] = (uint8_t)(end - begin);
+    return end;
 }
 
 /** Encodes the tag of a length-delimited field with any number. */
 static uint8_t *put_bytes_tag(uint8_t *out, unsigned field)
 {
     return varint_put(out, field << 3 | 2);
-}
-
-size_t wire_step_max_bytes(const struct wire_step *step)
-{
-    return STEP_OVERHEAD_MAX + step->key_bytes + step->value.bytes;
 }
 
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
@@ -125,10 +125,17 @@ uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uin
 
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes)
 {
-    uint8_t *frame = out + varint_size(bytes);
+    uint8_t *frame = out + (bytes + GET_ENVELOPE_BYTES < 0x80 ? 1 : 2);
     uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
     *end = TAG_DICT_GET_LOW;
-    return length_fill(out, frame, put_bytes_field(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
+    end = length_fill(out, frame, length_put(end + 1, TAG_DICT_GET_HIGH, bytes), bytes);
+    if (!get)
+        return end;
+    if (bytes < 0x80)
+        bytes_copy_short(end, get, bytes);
+    else
+        memcpy(end, get, bytes);
+    return end + bytes;
 }
 
 uint8_t *wire_batch_begin(uint8_t *out, const struct wire_part *part)
@@ -326,7 +333,7 @@ bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wi
 
 size_t wire_job_step_max_bytes(const struct wire_job_step *step)
 {
-    return STEP_OVERHEAD_MAX + step->value.bytes + step->text_bytes;
+    return WIRE_STEP_OVERHEAD_MAX + step->value.bytes + step->text_bytes;
 }
 
 uint8_t *wire_job_step_put(uint8_t *out, const struct wire_part *part, const struct wire_job_step *step)

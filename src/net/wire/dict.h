@@ -63,14 +63,20 @@ struct wire_step {
 };
 
 /** wire_step_put() encodes a Step, without a length prefix, and returns its end. `out` needs wire_step_max_bytes() bytes of space. */
-size_t wire_step_max_bytes(const struct wire_step *step);
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step);
+
+#define WIRE_STEP_OVERHEAD_MAX 160u /* maximum size of a step, excluding its key and data */
+
+static inline size_t wire_step_max_bytes(const struct wire_step *step)
+{
+    return WIRE_STEP_OVERHEAD_MAX + step->key_bytes + step->value.bytes;
+}
 
 /** Encodes a DictGet message and returns its end. `out` needs space for WIRE_HEADER_BYTES plus the key. */
 uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes);
 
 /** These two wrap an encoded DictGet, or an Execute with one step, in a complete frame. `out` needs space for WIRE_HEADER_BYTES plus the
- *  message. `wait_ms` is Execute.wait_ms. */
+ *  message. If the message is NULL, they write only what precedes it, and `wait_ms` (Execute.wait_ms) must be 0. */
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes);
 uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step, size_t bytes,
                        uint32_t wait_ms);
