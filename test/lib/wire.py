@@ -437,8 +437,8 @@ def tls_context(environment=os.environ):
 
 class Connection:
     """One connection. Every wait on it is bounded by timeout_s. port: a number, an address as (host, number), or the number of a
-    Unix socket as HelloResult.unix_socket has it, in a list. source: the address that it comes from; environment: has the client's certificate.
-    hello="legacy": greet as a client that knows no added nodes."""
+    Unix socket as HelloResult.unix_socket has it, in a list, followed by "padded" for its padded name. source: the address that it comes from;
+    environment: has the client's certificate. hello="legacy": greet as a client that knows no added nodes."""
 
     def __init__(self, port, hello=True, timeout_s=PATIENCE_S, receive_buffer=0, tls=os.environ.get("MCOMP_TEST_TLS") == "1", source="",
                  environment=os.environ):
@@ -455,7 +455,10 @@ class Connection:
         try:
             if source:
                 self.socket.bind((source, 0))
-            self.socket.connect(f"\0mcomp.{port[0]:016x}" if near else port if isinstance(port, tuple) else ("127.0.0.1", port))
+            if near:
+                self.socket.connect(f"\0mcomp.{port[0]:016x}".ljust(108 if "padded" in port else 0, "\0"))
+            else:
+                self.socket.connect(port if isinstance(port, tuple) else ("127.0.0.1", port))
             if tls:
                 self.socket = tls_context(environment).wrap_socket(self.socket)
             if hello:

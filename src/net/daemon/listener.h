@@ -61,7 +61,7 @@ struct listener {
     struct listener_calls calls;
     struct ev_loop *loop; /* borrowed */
     char text[sizeof((struct config_endpoint *)0)->text]; /* where, for messages */
-    struct listener_socket socket[LISTENER_SOCKETS_MAX + 1];
+    struct listener_socket socket[LISTENER_SOCKETS_MAX + 2];
     unsigned count;
     /** Takes ownership of a connection that speaks HTTP/2, whose input has not been read. NULL if that is not served. Set it after listener_bind(). */
     void (*serve_http2)(struct channel channel);
@@ -80,8 +80,8 @@ MUST_CHECK int listener_bind_exclusive(int fd, const struct sockaddr *address, s
  *  Errors: ALREADY_EXISTS port in use, UNAVAILABLE the name does not resolve, …; the text names the address. */
 MUST_CHECK enum mcomp_status listener_bind(struct listener *listener, const struct config_endpoint *endpoint, struct err *err);
 
-/** Besides, listen at this socket, which is bound already. Once, behind listener_bind(). It stays the caller's: listener_close() turns clients away there, and
- *  leaves its name taken. */
+/** Besides, listen at this socket, which is bound already. At most twice, after listener_bind(). It stays the caller's: listener_close() turns clients
+ *  away there, and leaves its name taken. */
 void listener_add(struct listener *listener, int fd);
 
 /** Listen and accept from now on; where the process has a context (context.h), only who shows a certificate with TLS. Errors: as those of listener_bind(). */

@@ -10,17 +10,33 @@
 #include "net/tls/context.h"
 #include "server/gateway/gateway.h"
 
-static void bind_unix_socket(struct listeners *listeners)
+/** Returns a socket bound to the first `bytes` bytes of the address, or -1 with errno set. */
+static int bind_unix_address(const struct sockaddr_un *address, socklen_t bytes)
+{
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0 || bind(fd, (const struct sockaddr *)address, bytes) == 0)
+        return fd;
+    int failure = errno;
+    close(fd);
+    errno = failure;
+    return -1;
+}
+
+static void bind_unix_sockets(struct listeners *listeners)
 {
     uint64_t random[2];
-    struct sockaddr_un address;
-    if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random)
-        listeners->unix_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (listeners->unix_fd >= 0 && bind(listeners->unix_fd, (const struct sockaddr *)&address, unix_socket_address(&address, random[0] | 1u)) == 0) {
-        listeners->unix_socket = random[0] | 1u;
-        listeners->unix_key = random[1] | 1u;
-        listener_add(&listeners->listener, listeners->unix_fd);
-        return;
+    if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random) {
+        struct sockaddr_un address;
+        uint64_t number = (random[0] | 2u) & ~UINT64_C(1); /* an even number tells clients that the padded name is ours, too */
+        listeners->unix_fd = bind_unix_address(&address, unix_socket_address(&address, number));
+        listeners->padded_unix_fd = listeners->unix_fd < 0 ? -1 : bind_unix_address(&address, sizeof address);
+        if (listeners->padded_unix_fd >= 0) {
+            listeners->unix_socket = number;
+            listeners->unix_key = random[1] | 1u;
+            listener_add(&listeners->listener, listeners->unix_fd);
+            listener_add(&listeners->listener, listeners->padded_unix_fd);
+            return;
+        }
     }
     struct err err;
     err_sys(&err, errno, "no Unix socket for clients on this machine, which use TCP");
@@ -35,7 +51,7 @@ static void serve_http2(struct channel channel)
 
 enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err)
 {
-    *listeners = (struct listeners){.unix_fd = -1};
+    *listeners = (struct listeners){.unix_fd = -1, .padded_unix_fd = -1};
     enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
     if (code != MCOMP_OK)
         return code;
@@ -44,7 +60,7 @@ enum mcomp_status listeners_bind(struct listeners *listeners, const struct confi
     if (code != MCOMP_OK)
         listener_close(&listeners->listener);
     else if (!tls_context_get_default()) /* no Unix socket with TLS, so that local clients must use TLS too */
-        bind_unix_socket(listeners);
+        bind_unix_sockets(listeners);
     return code;
 }
 
@@ -69,5 +85,7 @@ void listeners_release(struct listeners *listeners)
 {
     if (listeners->unix_fd >= 0)
         close(listeners->unix_fd);
-    listeners->unix_fd = -1;
+    if (listeners->padded_unix_fd >= 0)
+        close(listeners->padded_unix_fd);
+    listeners->unix_fd = listeners->padded_unix_fd = -1;
 }

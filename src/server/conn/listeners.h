@@ -16,6 +16,7 @@ struct listeners {
     struct listener listener;
     struct metrics *metrics;        /* NULL if disabled. */
     int unix_fd;                    /* owned; -1 if there is no Unix socket, in which case clients use TCP */
+    int padded_unix_fd;             /* Like unix_fd, for the name padded with zero bytes, which is the only form that Node.js 20 can connect to. */
     uint64_t unix_socket, unix_key; /* Name and key as sent in HelloResult, or 0. */
 };
 

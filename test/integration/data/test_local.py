@@ -174,6 +174,16 @@ class DirectReads(unittest.TestCase):
             self.assertEqual(client.call("hello", protocol_version=1, unix_key=key)["status"], "OK")
             self.assertEqual(client.call("read", address=0, length=WORD)["read"]["data"], bytes(WORD))
 
+    def test_unix_socket_has_a_padded_name_too(self) -> None:
+        """An even number announces that name, which requires the key like the other."""
+        grid = self.grid()
+        with Connection(grid.port(0)) as tcp:
+            number, key = tcp.hello["unix_socket"], tcp.hello["unix_key"]
+        self.assertEqual(number % 2, 0)
+        for offered, status in ((key ^ 2, "UNAUTHENTICATED"), (key, "OK")):
+            with Connection([number, "padded"], hello=False) as client:
+                self.assertEqual(client.call("hello", protocol_version=1, unix_key=offered)["status"], status)
+
     def test_reads_fail_while_the_server_is_down_and_resume_after_restart(self) -> None:
         """Covers SIGKILL and SIGTERM, with the memory kept or deleted."""
         grid = self.grid()
