@@ -11,7 +11,7 @@ PLACES = [
     ("clients/node/package-lock.json", r'\A\{\s*"name": "mcomp",\s*"version": "([^"]+)"'),
     ("clients/node/package-lock.json", r'"": \{\s*"name": "mcomp",\s*"version": "([^"]+)"'),
     ("clients/node/package.json", r'^  "version": "([^"]+)"'),
-    ("clients/node/src/conn/connection.ts", r'"mcomp-node/([^"]+)"'),
+    ("clients/node/src/conn/hello.ts", r'"mcomp-node/([^"]+)"'),
     ("clients/python/mcomp/_version.py", r'^VERSION = "([^"]+)"'),
     ("docker/Dockerfile", r"^ARG VERSION=(\S+)"),
     ("docker/k8s/copies-pods.yaml", r"image: mcomp:(\S+)"),

@@ -1,23 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 // The connection to one node: made when needed, with back-off; what waits is sent, what is answered goes to its owner, what is lost is sorted out.
-import {connect, type NetConnectOpts, type Socket} from "node:net";
+import {connect, type NetConnectOpts, type OnReadOpts, type Socket} from "node:net";
 import type {TLSSocket} from "node:tls";
 import {formatEndpoint, toEndpoint} from "../base/config.js";
 import {backoff, callAt, now, type Context} from "../base/context.js";
-import {type McompError, MEMORY_GONE, nothingWasDone, statusName, type StatusName, type Why} from "../base/errors.js";
-import {decodeResponse, encodeRequest, FRAME_OVERHEAD, FrameReader, type FrameSink, type Op, peekReadAnswer} from "../wire/frame.js";
+import {type McompError, MEMORY_GONE, nothingWasDone, type Why} from "../base/errors.js";
+import {decodeResponse, encodeRequest, FRAME_OVERHEAD, FrameReader, type FrameSink, type Op, peekReadAnswer, toTimeout} from "../wire/frame.js";
 import {type HelloResult, type Response, Status} from "../gen/mcomp_pb.js";
 import {Numbered} from "../base/lists.js";
 import {Outbox} from "./outbox.js";
 import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js";
 import type {NodeEndpoints} from "./endpoints.js";
 import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
+import {encodeHello, findMismatch, hasLostMemory, HELLO_ID} from "./hello.js";
+import {explain, isBusy, isUnwanted} from "./refusals.js";
 import {SessionPool} from "./sessions.js";
+import {connectUnix, mayUseUnixSocket} from "./unix_socket.js";
 
-const PROTOCOL_VERSION = 1;
-const LIBRARY = "mcomp-node/0.4.0"; // as servers are told
-const HELLO_ID = 1;
-const MESSAGE_MIN = 4096n;
 const BACKOFF_FIRST = 10;  // ms: a restarted server is there again soon
 const BACKOFF_LAST = 1000; // ms: thousands of clients of a dead node must not be a load
 const TAKEOVER_LAST = 100, TAKEOVER_ATTEMPTS = 64; // ms, and for how many attempts: as long as the node's other process may be taking over
@@ -30,22 +29,6 @@ const RECEIVE_BYTES = 256 * 1024;
 const PROBE_AFTER = 1;     // ms: a connection idle for this long is looked at before something is written that may not be repeated
 const CLOSE_TIME = 1000;   // ms: that a node has for what it has been sent, before the connection is cut
 const SETTLED = Promise.resolve();
-
-/** What a node says, for people. */
-function explain(response: Response): Why {
-    const status = statusName(response.status), {result} = response;
-    const owner = result.case === "wrongNode" ? ` (the server says they belong to node ${result.value.node}, ${JSON.stringify(result.value.address)})` : "";
-    return {status, text: (response.message || status) + owner, ...(result.case === "wrongNode" && {owner: result.value})};
-}
-
-/** Another connection would end in the same way. */
-function isUnwanted(status: StatusName): boolean {
-    return status === "UNAUTHENTICATED" || status === "PERMISSION_DENIED";
-}
-
-function isBusy(status: StatusName): boolean {
-    return status === "RESOURCE_EXHAUSTED" || status === "UNAVAILABLE";
-}
 
 export class Connection implements FrameSink, MonitoredConnection {
     state: "down" | "connecting" | "hello" | "ready" = "down";
@@ -60,6 +43,8 @@ export class Connection implements FrameSink, MonitoredConnection {
     private maxFrame = FRAME_OVERHEAD;
 
     private socket: Socket | undefined;
+    /** The state of the switch to the node's Unix socket. After "failed", the next connection stays on TCP. */
+    private unix: "no" | "switching" | "failed" = "no";
     private outbox: Outbox | undefined;
     private reader = new FrameReader(this);
     /** What was sent last. */
@@ -184,24 +169,29 @@ export class Connection implements FrameSink, MonitoredConnection {
     }
 
     private tryAddress(): void {
-        const epoch = this.epoch, {port} = this.places.all[this.place]!;
-        const ofThis = <Args extends unknown[]>(callback: (...args: Args) => void) => (...args: Args) => {
-            if (this.epoch === epoch)
-                callback(...args);
-        };
-        const onread = {buffer: new Uint8Array(RECEIVE_BYTES),
-            callback: (bytes: number, buffer: Uint8Array) => this.onBytes(epoch, buffer.subarray(0, bytes))};
-        const options = {host: this.addresses.shift()!, port, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE, onread};
+        const {epoch} = this, {port} = this.places.all[this.place]!;
+        const options = {host: this.addresses.shift()!, port, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE, onread: this.receiver(epoch)};
         const socket = this.context.identity ? this.connectSecurely(options) : connect(options as NetConnectOpts);
         if (!socket)
             return;
+        this.adopt(socket);
+        socket.on(this.context.identity ? "secureConnect" : "connect", () => this.epoch === epoch && this.onConnect());
+    }
+
+    /** Returns the option `onread` for the socket of the given epoch. */
+    private receiver(epoch: number): OnReadOpts {
+        return {buffer: new Uint8Array(RECEIVE_BYTES), callback: (bytes, buffer) => this.onBytes(epoch, buffer.subarray(0, bytes))};
+    }
+
+    /** Makes `socket` the connection's socket, and starts the timeout of its handshake. */
+    private adopt(socket: Socket): void {
+        const {epoch} = this;
         this.socket = socket.unref(); // calls that are under way keep the process alive
         this.state = "connecting";
         this.setTimer(now() + this.connectTimeoutMs, () => this.onConnectTimeout());
-        socket.on(this.context.identity ? "secureConnect" : "connect", ofThis(() => this.onConnect()));
-        socket.on("end", ofThis(() => this.onLost({status: "UNAVAILABLE", text: "the node closed the connection"})));
-        socket.on("error", ofThis((error: NodeJS.ErrnoException) => this.onLost(this.context.identity?.explain(error) ?? {status: "UNAVAILABLE", cause: error,
-            text: `${this.state === "connecting" ? "connect" : "connection lost"}: ${error.code ?? error.message}`})));
+        socket.on("end", () => this.epoch === epoch && this.onLost({status: "UNAVAILABLE", text: "the node closed the connection"}));
+        socket.on("error", (error: NodeJS.ErrnoException) => this.epoch === epoch && this.onLost(this.context.identity?.explain(error)
+            ?? {status: "UNAVAILABLE", cause: error, text: `${this.state === "connecting" ? "connect" : "connection lost"}: ${error.code ?? error.message}`}));
     }
 
     /** undefined: there are no certificates any more. */
@@ -215,25 +205,48 @@ export class Connection implements FrameSink, MonitoredConnection {
         }
     }
 
-    /** Returns the first frame of a connection to this node, or to any. It is valid until the next frame is encoded. */
-    helloFrame(toAnyNode = false): Uint8Array {
-        const {config, clientName, program, connectTimeoutMs, isKnown} = this.context;
-        const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: toAnyNode ? 0 : this.node + 1};
-        const self = {client: clientName, program, library: LIBRARY, processId: BigInt(process.pid)};
-        const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, supportsGrowth: true, ...(isKnown && ours)};
-        return encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello});
-    }
-
     private onConnect(): void {
         const distrust = this.context.identity?.verifyPeer(this.socket as TLSSocket, this.node);
-        if (distrust) {
+        if (distrust)
             this.refused(distrust);
-            return;
-        }
+        else
+            this.sendHello();
+    }
+
+    private sendHello(unixKey = 0n): void {
         this.state = "hello";
         this.outbox = new Outbox(this.socket!, () => this.onRoom());
-        this.outbox.put(this.helloFrame());
+        this.outbox.put(encodeHello(this.context, this.node, unixKey));
         this.flush();
+    }
+
+    /** Repeats the handshake on the Unix socket that `hello` offers, or completes it on TCP if that socket cannot be reached. */
+    private switchToUnix(hello: HelloResult): void {
+        const {epoch} = this;
+        this.state = "connecting"; // a further response on TCP is an error
+        this.stopTimer(); // connecting to a Unix socket never waits
+        connectUnix(hello.unixSocket, this.receiver(epoch + 1), (socket) => {
+            if (this.epoch !== epoch) { // TCP was closed: if the node has exited, any process may have taken its socket name
+                socket?.destroy();
+            } else if (socket) {
+                this.disconnect();
+                this.unix = "switching";
+                this.adopt(socket.resume());
+                this.sendHello(hello.unixKey);
+            } else {
+                this.becomeReady(hello);
+            }
+        });
+    }
+
+    /** If the handshake that failed was on the Unix socket, reconnects over TCP and returns true. */
+    private fallBackToTcp(): boolean {
+        if (this.unix !== "switching")
+            return false;
+        this.disconnect();
+        this.unix = "failed";
+        this.plan();
+        return true;
     }
 
     private onConnectTimeout(): void {
@@ -247,6 +260,8 @@ export class Connection implements FrameSink, MonitoredConnection {
     }
 
     private attemptFailed(why: Why): void {
+        if (this.fallBackToTcp())
+            return;
         this.places.recordAttempt(this.place, this.state === "hello");
         this.disconnect();
         this.blame(why);
@@ -285,6 +300,7 @@ export class Connection implements FrameSink, MonitoredConnection {
         this.socket?.destroy();
         this.socket = this.outbox = this.latest = this.fault = undefined;
         this.farewell = false;
+        this.unix = "no";
         this.reader = new FrameReader(this);
         this.state = "down";
         this.refusals = 0;
@@ -304,11 +320,21 @@ export class Connection implements FrameSink, MonitoredConnection {
                 this.refused(why);
             return false;
         }
-        const result = response.result.value as HelloResult, differs = this.disagreement(result), wrong = differs && `configurations differ: ${differs}`;
-        if (wrong || this.hasLostMemory(result)) {
+        const result = response.result.value as HelloResult, differs = findMismatch(this.context, this.node, result), wrong = differs && `configurations differ: ${differs}`;
+        if (wrong || hasLostMemory(this.context, this.node, result)) {
             this.refused({status: "FAILED_PRECONDITION", text: wrong || "it has lost its memory since we first reached it, and all that was written there"});
             return false;
         }
+        const carriesCalls = this.context.isKnown && this.scouts === undefined;
+        if (carriesCalls && this.unix === "no" && mayUseUnixSocket(result, this.socket!))
+            this.switchToUnix(result);
+        else
+            this.becomeReady(result);
+        return true;
+    }
+
+    private becomeReady(result: HelloResult): void {
+        this.unix = "no";
         this.hello = result;
         this.context.epochs.set(this.node, result.regionEpoch);
         this.context.nodes.recordGrowth(result.nodeCount);
@@ -325,7 +351,6 @@ export class Connection implements FrameSink, MonitoredConnection {
         }
         this.tell(undefined);
         this.plan();
-        return true;
     }
 
     /** Of a grid that is not known yet we have found a process that does not serve its node, and says where the one is that does. */
@@ -337,32 +362,10 @@ export class Connection implements FrameSink, MonitoredConnection {
         this.place = 0;
     }
 
-    private disagreement(result: HelloResult): string | undefined {
-        const {config, isKnown} = this.context;
-        if (result.protocolVersion !== PROTOCOL_VERSION)
-            return `the node uses protocol version ${result.protocolVersion}, this client uses ${PROTOCOL_VERSION}`;
-        if (result.maxMessage < MESSAGE_MIN)
-            return `the node's max_message is ${result.maxMessage}, less than the minimum of ${MESSAGE_MIN}`;
-        if (!isKnown)
-            return undefined;
-        if (result.grid !== config.grid)
-            return `the node's grid is ${JSON.stringify(result.grid)}, this client's is "${config.grid}"`;
-        if (result.segmentSize !== config.segmentSize)
-            return `the node's segment_size is ${result.segmentSize}, this client's is ${config.segmentSize}`;
-        if (result.nodes !== config.nodes.length)
-            return `the node's mcomp.cfg has ${result.nodes} nodes, this client's has ${config.nodes.length}`;
-        return result.node === this.node ? undefined : `this address belongs to node ${result.node}, not to node ${this.node}`;
-    }
-
-    /** And the user wants to know. */
-    private hasLostMemory({segmentId}: HelloResult): boolean {
-        const first = this.context.firstMemory, known = first?.get(this.node) ?? segmentId;
-        first?.set(this.node, known);
-        return known !== segmentId;
-    }
-
     /** The node will not have us: nothing that waits can be done. */
     private refused(why: Why): void {
+        if (this.fallBackToTcp())
+            return;
         const pieces = this.waiting.all();
         this.disconnect();
         this.blame(why);
@@ -791,9 +794,4 @@ export class Connection implements FrameSink, MonitoredConnection {
             socket.end();
         });
     }
-}
-
-/** What a node is told of the time that is left; 0: no bound. */
-function toTimeout(ms: number): number {
-    return ms === Infinity ? 0 : Math.min(0xffffffff, Math.max(1, Math.ceil(ms)));
 }

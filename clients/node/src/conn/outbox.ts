@@ -4,6 +4,7 @@
 // his call shares with others. That takes the memory of one request, until it is sent. Many short requests leave with one system call; and no more is handed
 // over than the socket takes soon, so that what it has not taken is known not to have been sent.
 import type {Socket} from "node:net";
+import {UnixSocket} from "./unix_socket.js";
 
 const BUFFER_BYTES = 128 * 1024;
 const BUFFERS = 4; // that the socket has at once
@@ -72,7 +73,13 @@ export class Outbox {
 
     private handOver(): void {
         while (this.held.length > 0 && this.inFlight < BUFFERS) {
-            const {buffer, bytes} = this.held.shift()!, {socket} = this, data = buffer.subarray(0, bytes);
+            const {buffer, bytes} = this.held.shift()!, {socket} = this;
+            const written = this.inFlight === 0 && socket instanceof UnixSocket ? socket.tryWrite(buffer, bytes) : 0;
+            if (written === bytes) {
+                this.recycle(buffer);
+                continue;
+            }
+            const data = buffer.subarray(written, bytes);
             if (bytes > SHORT_BYTES || this.inFlight > 0 || this.isEncrypted) {
                 this.writeAndWait(data, buffer);
                 continue;

@@ -5,6 +5,7 @@
 // lease on its own connection. It also resolves an overdue take, whose job would sit in the socket buffer until its lease expired.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
+import {encodeHello} from "../conn/hello.js";
 import {slotAddress} from "../regions/directory.js";
 import type {TxnId} from "../wire/packer.js";
 import type {PartLocation} from "./opener.js";
@@ -83,7 +84,7 @@ class LeaseThread {
             const {segmentSize, connectTimeoutMs, config, identity} = context;
             this.targets.set(context, {id: target.id, sentAt: now(), nodes: listed.length});
             this.worker?.postMessage({id: target.id, grid: {nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
-                initialNodes: config.nodes.length, segmentSize, hello: Uint8Array.from(context.conn(0).helloFrame(true)),
+                initialNodes: config.nodes.length, segmentSize, hello: Uint8Array.from(encodeHello(context, undefined)),
                 timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1), ...identity?.exportSettings()}});
         }
         return target.id;

@@ -18,6 +18,11 @@ export const FRAME_OVERHEAD = 65536;
 
 const ID = 1, STATUS = 2, READ = 9, WRITE = 10; // fields of requests and answers
 
+/** Converts the time that is left to a request's timeout_ms, in which 0 means no limit. */
+export function toTimeout(ms: number): number {
+    return ms === Infinity ? 0 : Math.min(0xffffffff, Math.max(1, Math.ceil(ms)));
+}
+
 /** The frame of any request. It is valid until the next call. */
 export function encodeRequest(id: number, timeoutMs: number, op: Op, regionEpoch = 0n): Uint8Array {
     const packed = op?.case === "execute" ? encodeExecute(id, timeoutMs, op.value, regionEpoch)
