@@ -68,6 +68,7 @@ type conn struct {
 	farewell   bool          // the node is stopping, and has begun nothing that it has not answered; belongs to read
 	wrote      chan struct{} // closed when write has ended
 	alone      []byte        // the last frame of sendAlone
+	aloneAt    time.Time     // when sendAlone last ran
 	sender     sender        // sends it
 
 	mu       sync.Mutex
@@ -155,8 +156,10 @@ func (c *conn) sendAlone(r *request) bool {
 	r.id = c.last
 	c.underWay[r.id] = r
 	c.mu.Unlock()
-	c.alone = append(appendFrame(c.alone[:0], r.id, timeoutMs(r.deadline, time.Now()), r.op, len(r.data)), r.data...)
-	sent := c.sender.send(c.alone, r.once)
+	now := time.Now()
+	c.alone = append(appendFrame(c.alone[:0], r.id, timeoutMs(r.deadline, now), r.op, len(r.data)), r.data...)
+	sent := c.sender.send(c.alone, r.once && c.mayHaveEnded(now))
+	c.aloneAt = now
 	c.mu.Lock()
 	c.sending = false
 	switch sent {
@@ -170,6 +173,13 @@ func (c *conn) sendAlone(r *request) bool {
 		c.socket.Close()
 	}
 	return true
+}
+
+// mayHaveEnded reports whether sendAlone must check for the end of the connection before it sends. On a Unix socket, the write itself fails if the node has
+// closed or exited, which leaves only a node that is evicting an idle connection.
+func (c *conn) mayHaveEnded(now time.Time) bool {
+	_, isUnix := c.socket.(*net.UnixConn)
+	return !isUnix || now.Sub(c.aloneAt) > time.Millisecond
 }
 
 // wait returns when the request was answered, when the connection is lost, or when ctx ends. From then on nobody touches the caller's memory.

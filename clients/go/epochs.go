@@ -167,13 +167,13 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 			return err
 		}
 		err := r.grid.moveWith(ctx, op, 1, r.epochs, part)
-		var old *Error
-		if !errors.As(err, &old) || old.Status != Aborted {
-			if err != nil {
-				return err
-			}
+		if err == nil {
 			left = left[1:]
 			continue
+		}
+		var old *Error
+		if !errors.As(err, &old) || old.Status != Aborted {
+			return err
 		}
 		var again []Item // ranges to retry because their node's epoch has changed
 		for _, span := range old.Spans {

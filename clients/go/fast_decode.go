@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Hand-written decoders for the most common dictionary responses. The generated code is several times slower and allocates more.
+// Hand-written decoders for the most common responses. The generated code is several times slower and allocates more.
 
 // A stepResponse holds all messages of the response to a committed step, so that they need only one allocation.
 type stepResponse struct {
@@ -19,6 +19,17 @@ type stepResponse struct {
 	steps    [1]*pbStepResult
 	step     pbStepResult
 }
+
+// An answerResponse holds all messages of the response to a committed transaction without steps, and its answer if that is short.
+type answerResponse struct {
+	response pbResponse
+	has      pbResponse_Transaction
+	result   pbTransactionResult
+	short    [4 * wordBytes]byte
+}
+
+// written is the result of every successful Write. It is never modified.
+var written = &pbResponse_Write{Write: &pbWriteResult{}}
 
 // An entryResponse holds all messages of a DictGet response that contains a value, so that they need only one allocation.
 type entryResponse struct {
@@ -88,22 +99,35 @@ func fastDecodeResponse(body []byte) *pbResponse {
 	}
 	switch field, _, data := f.next(); {
 	case len(f.rest) > 0 || data == nil:
+	case field == 10 && len(data) == 0:
+		return &pbResponse{Id: id, Status: pbStatus_STATUS_OK, Result: written}
 	case field == 26:
-		return fastDecodeStep(id, fieldReader{rest: data})
+		return fastDecodeCommit(id, fieldReader{rest: data})
 	case field == 64:
 		return fastDecodeEntry(id, fieldReader{rest: data})
 	}
 	return nil
 }
 
-func fastDecodeStep(id uint64, f fieldReader) *pbResponse {
+func fastDecodeCommit(id uint64, f fieldReader) *pbResponse {
 	if f.varint(1) != uint64(pbTransactionResult_OUTCOME_COMMITTED) {
 		return nil
 	}
-	step, ok := f.lastMessage(7)
-	if !ok {
-		return nil
+	switch field, _, data := f.next(); {
+	case len(f.rest) > 0:
+	case field == 0, field == 5 && data != nil:
+		a := new(answerResponse)
+		a.result.Outcome, a.result.Answer = pbTransactionResult_OUTCOME_COMMITTED, append(a.short[:0], data...)
+		a.has.Transaction = &a.result
+		a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
+		return &a.response
+	case field == 7 && data != nil:
+		return fastDecodeStep(id, fieldReader{rest: data})
 	}
+	return nil
+}
+
+func fastDecodeStep(id uint64, step fieldReader) *pbResponse {
 	found, version, number := step.varint(1), step.varint(2), step.varint(6)
 	if len(step.rest) > 0 {
 		return nil

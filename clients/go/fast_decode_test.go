@@ -26,13 +26,17 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Version: 1 << 60}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Number: 300}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}}}),
+		done(&pbTransactionResult{Outcome: committed}),
+		done(&pbTransactionResult{Outcome: committed, Answer: []byte("12345678")}),
+		done(&pbTransactionResult{Outcome: committed, Answer: make([]byte, 200)}),
+		{Id: 300, Status: pbStatus_STATUS_OK, Result: &pbResponse_Write{Write: &pbWriteResult{}}},
 		found(&pbDictEntry{Value: data, Version: 5}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Text{}}, Version: 5, LeftMs: 1000}),
 		found(&pbDictEntry{Value: &pbValue{Value: &pbValue_Json{Json: make([]byte, 5000)}}, Version: 5}),
 	}
 	others := []*pbResponse{
 		{}, {Id: 3, Status: pbStatus_STATUS_ABORTED, Message: "x"},
-		done(nil), done(&pbTransactionResult{Outcome: committed}), done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED}),
+		done(nil), done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}, {}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Sum: integer}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Entry: &pbDictEntry{Value: data}}}}),

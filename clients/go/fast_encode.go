@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Hand-written encoders for the most common dictionary requests. The generated code is ten times slower.
+// Hand-written encoders for the most common requests. The generated code is ten times slower.
 
 const stepBytes = 512 // size of the stack buffers in which a typical step is encoded
 
@@ -56,6 +56,70 @@ func appendFixed(b []byte, number protowire.Number, value uint64) []byte {
 		return b
 	}
 	return protowire.AppendFixed64(protowire.AppendTag(b, number, protowire.Fixed64Type), value)
+}
+
+// sizeOfNumber returns the length of what appendNumber appends for a field number below 16.
+func sizeOfNumber(value uint64) int {
+	if value == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeVarint(value)
+}
+
+// itemKinds lists the kinds of ranges in the order of their fields in Items, which start at 1.
+var itemKinds = [...]kind{compare, read, write, add}
+
+// operand returns field 2 of the part's message in Items: a number, or else bytes.
+func (p *part) operand() (number uint64, data []byte) {
+	switch p.kind {
+	case read:
+		return p.length(), nil
+	case add:
+		return p.delta, nil
+	}
+	return 0, p.data
+}
+
+// encodedSize returns the length of the part's message in Items.
+func (p *part) encodedSize() int {
+	number, data := p.operand()
+	return sizeOfNumber(p.address) + sizeOfNumber(number) + sizeOfNumber(uint64(len(data))) + len(data)
+}
+
+// appendExecute encodes the field `execute` of a Request, for a transaction without steps.
+func appendExecute(b []byte, id transactionId, parts []part, waitMs uint32) []byte {
+	var buffer [40]byte
+	name, itemBytes := appendTransactionId(buffer[:0], id), 0
+	for i := range parts {
+		itemBytes += 1 + protowire.SizeBytes(parts[i].encodedSize())
+	}
+	b = appendHeader(b, 26, 1+protowire.SizeBytes(len(name))+1+protowire.SizeBytes(itemBytes)+sizeOfNumber(uint64(waitMs)))
+	b = appendHeader(appendBytes(b, 1, name), 2, itemBytes)
+	for index, kind := range itemKinds {
+		for i := range parts {
+			if p := &parts[i]; p.kind == kind {
+				number, data := p.operand()
+				b = appendNumber(appendNumber(appendHeader(b, protowire.Number(index+1), p.encodedSize()), 1, p.address), 2, number)
+				if len(data) > 0 {
+					b = appendBytes(b, 2, data)
+				}
+			}
+		}
+	}
+	return appendNumber(b, 3, uint64(waitMs))
+}
+
+// encodeRequest encodes a Request that has no id and no timeout.
+func encodeRequest(request *pbRequest) ([]byte, error) {
+	get := request.GetDictGet()
+	if get.GetPart() == nil || len(get.Key) == 0 {
+		return proto.Marshal(request)
+	}
+	var buffer [40]byte
+	part := appendPart(buffer[:0], get.Part)
+	size := 1 + protowire.SizeBytes(len(part)) + 1 + protowire.SizeBytes(len(get.Key))
+	b := appendHeader(appendEpoch(make([]byte, 0, size+16), request.RegionEpoch), 64, size)
+	return appendBytes(appendBytes(b, 1, part), 2, get.Key), nil
 }
 
 // appendSteps encodes the field `execute_steps` of a Request, with one step.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math/rand"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -35,6 +36,31 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
+	random := rand.New(rand.NewSource(1))
+	number := func() uint64 { return random.Uint64() >> random.Intn(70) }
+	for round := 0; round < 300; round++ {
+		var s share
+		for len(s.parts) < round%7 {
+			data := make([]byte, random.Intn(1<<random.Intn(16)))
+			random.Read(data)
+			s.parts = append(s.parts, part{Item: Item{kind: itemKinds[random.Intn(len(itemKinds))], address: number(), delta: number(), data: data}})
+		}
+		id, waitMs := transactionId{uint32(number()), uint32(number()), number(), number()}, uint32(number())
+		expected, err := proto.Marshal(&pbRequest{Op: &pbRequest_Execute{Execute: &pbExecute{Id: id.message(), Items: s.items(), WaitMs: waitMs}}})
+		check(t, err)
+		expectEqual(t, appendExecute(nil, id, s.parts, waitMs), expected)
+
+		get := &pbDictGet{Part: &pbPart{Address: number(), Length: number(), Id: number()}, Key: bytes.Repeat([]byte("k"), round)}
+		request := &pbRequest{RegionEpoch: number(), Op: &pbRequest_DictGet{DictGet: get}}
+		expected, err = proto.Marshal(request)
+		check(t, err)
+		found, err := encodeRequest(request)
+		check(t, err)
+		expectEqual(t, found, expected)
 	}
 }
 

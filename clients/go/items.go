@@ -104,7 +104,9 @@ func (g *Grid) check(items []Item) *Error {
 			changed = append(changed, Span{Address: item.address, Length: length})
 		}
 	}
-	sort.Slice(changed, func(i, j int) bool { return changed[i].Address < changed[j].Address })
+	if len(changed) > 1 {
+		sort.Slice(changed, func(i, j int) bool { return changed[i].Address < changed[j].Address })
+	}
 	for i := 1; i < len(changed); i++ {
 		if changed[i].Address-changed[i-1].Address < changed[i-1].Length {
 			return failf(InvalidArgument, "written ranges overlap at %#x", changed[i].Address)

@@ -298,7 +298,7 @@ func (n *node) close() {
 
 // ask makes a request that does no harm when it is repeated, until it is answered.
 func (n *node) ask(ctx context.Context, message *pbRequest, accept func(*pbResponse) bool) (*pbResponse, *Error) {
-	op, err := proto.Marshal(message)
+	op, err := encodeRequest(message)
 	if err != nil {
 		return nil, n.failf(InvalidArgument, err, "%v", err)
 	}

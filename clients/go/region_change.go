@@ -22,7 +22,7 @@ func (r *Region) Transact(ctx context.Context, items ...Item) error {
 
 func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 	placed := append([]Item(nil), items...)
-	var regionItems []*Item
+	regionItems := make([]*Item, 0, 4) // on the stack for most transactions
 	for i := range placed {
 		item := &placed[i]
 		if item.kind > add || item.fixed {
@@ -40,7 +40,9 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 		if err != nil {
 			return err
 		}
-		err = r.grid.transactWith(ctx, op, placed, epochs)
+		if err = r.grid.transactWith(ctx, op, placed, epochs); err == nil {
+			return nil
+		}
 		var refused *Error
 		if !errors.As(err, &refused) || refused.Status != Aborted || !refused.Unchanged() || !r.grid.epochs.differ(epochs) {
 			return err

@@ -70,11 +70,13 @@ func (v *voter) encodeExecute(t *transaction) {
 		v.vote = appendSteps(v.vote[:0], v.id, v.step, t.waitMs)
 		return
 	}
-	execute := &pbExecute{Id: v.id.message(), Items: v.items(), WaitMs: t.waitMs}
-	request := &pbRequest{RegionEpoch: t.epochs.forRequest(v.node.number), Op: &pbRequest_Execute{Execute: execute}}
-	if len(v.steps) > 0 {
-		request.Op = &pbRequest_ExecuteSteps{ExecuteSteps: execute}
+	epoch := t.epochs.forRequest(v.node.number)
+	if len(v.steps) == 0 {
+		v.vote = appendExecute(appendEpoch(v.vote[:0], epoch), v.id, v.parts, t.waitMs)
+		return
 	}
+	execute := &pbExecute{Id: v.id.message(), Items: v.items(), WaitMs: t.waitMs}
+	request := &pbRequest{RegionEpoch: epoch, Op: &pbRequest_ExecuteSteps{ExecuteSteps: execute}}
 	v.vote, _ = proto.MarshalOptions{}.MarshalAppend(v.vote[:0], request) // can fail only on invalid UTF-8
 }
 

@@ -107,12 +107,8 @@ func (g *Grid) transactWith(ctx context.Context, op string, items []Item, epochs
 }
 
 func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epochs epochs) error {
-	var changes []Item // what errors tell about
 	most, waitMs := uint64(math.MaxUint64), uint32(0)
 	for _, item := range items {
-		if item.changes() {
-			changes = append(changes, item)
-		}
 		if item.kind == attempts {
 			most = item.delta
 		}
@@ -121,6 +117,12 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 		}
 	}
 	fail := func(why *Error, outcome Outcome) error {
+		var changes []Item // what errors tell about
+		for _, item := range items {
+			if item.changes() {
+				changes = append(changes, item)
+			}
+		}
 		return why.within(ctx).of(op, changes, noteAll(changes, outcome))
 	}
 	if wrong := g.check(items); wrong != nil {
