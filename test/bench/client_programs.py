@@ -3,10 +3,12 @@
 language, and returns the command and its environment."""
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import subprocess
 import sys
+from collections.abc import Callable, Iterator
 
 from measure import TOP, tool
 
@@ -14,7 +16,7 @@ FOLDER = os.path.join(TOP, "test", "bench", "clients")
 
 
 def run(command: list[str], folder: str | None = None, **environment: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=folder, env={**os.environ, **environment})
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, cwd=folder, env={**os.environ, **environment})
     if done.returncode != 0:
         sys.exit(f"{' '.join(command)}: {done.stderr.strip()}")
     return done.stdout
@@ -24,6 +26,24 @@ def one_client(program: list[str], store: str, kind: str, calls: int, seconds: f
     """Run the program and return its measurements. `store` is mcomp or redis; `calls` is the number in flight."""
     found: dict[str, float] = json.loads(run([*program, store, kind, str(calls), str(seconds)], **environment))
     return found
+
+
+@contextlib.contextmanager
+def warm_client(program: list[str], store: str, kind: str, calls: int, seconds: float, **environment: str) -> Iterator[Callable[[], dict[str, float]]]:
+    """Like one_client(), but discards the first measurement and keeps the program running. Yields a function that measures once more."""
+    command = [*program, store, kind, str(calls), str(seconds)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, **environment}) as process:
+        def receive() -> dict[str, float]:
+            assert process.stdout
+            found: dict[str, float] = json.loads(process.stdout.readline() or sys.exit(f"{' '.join(command)} failed"))
+            return found
+
+        def measure() -> dict[str, float]:
+            print(file=process.stdin, flush=True)
+            return receive()
+
+        receive()
+        yield measure
 
 
 def build_folder() -> str:

@@ -2,7 +2,7 @@
 """usage: one.py mcomp|redis KIND CALLS SECONDS
 
 Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight; 1 uses the synchronous client.
-Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns."""
+Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns. Measures again for each line of standard input."""
 import asyncio
 import itertools
 import json
@@ -11,12 +11,12 @@ import random
 import statistics
 import sys
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-WARM = 3000  # warm-up calls, which are not counted
+WARM, WARM_BATCHES = 1000, 100  # warm-up calls, which are not counted
 ENTRIES, SLOTS = 100000, 1000
-ENTRY, VALUE = b"x" * 100, b"x" * 64
+ENTRY, VALUE = "x" * 100, b"x" * 64
 BATCH, BATCH_KEYS = 100, [f"key:{number:012}" for number in range(10000)]
 
 
@@ -74,12 +74,12 @@ class Stopwatch:
             self.took.append(now - start)
         elif number == self.warm:
             self.start, self.end, self.cpu_start = now, now + int(self.seconds * 1e9), time.process_time_ns()
-        return number < self.warm or now < self.end
+        return number <= self.warm or now < self.end
 
     def report(self) -> None:
         took, count = time.perf_counter_ns() - self.start, len(self.took)
         print(json.dumps({"p50_ns": statistics.median(self.took), "per_second": count / took * 1e9,
-                          "processor_ns": (time.process_time_ns() - self.cpu_start) / count}))
+                          "processor_ns": (time.process_time_ns() - self.cpu_start) / count}), flush=True)
 
 
 def check(result: Any) -> None:
@@ -87,44 +87,55 @@ def check(result: Any) -> None:
         raise AssertionError("the call says that it did nothing")
 
 
-def measure_one(store: str, kind: str, watch: Stopwatch) -> None:
+def rounds(seconds: float, warm: int, calls: int) -> Iterator[Stopwatch]:
+    """Yields a stopwatch for each measurement, and prints its result afterwards."""
+    for watch in itertools.chain([Stopwatch(seconds, warm)], (Stopwatch(seconds, calls) for _ in sys.stdin)):
+        yield watch
+        watch.report()
+
+
+def redis_address() -> dict[str, Any]:
+    return {"unix_socket_path": os.environ["REDIS_SOCKET"]} if "REDIS_SOCKET" in os.environ else {"port": int(os.environ["REDIS_PORT"])}
+
+
+def measure_one(store: str, kind: str, seconds: float) -> None:
     if store == "mcomp":
         import mcomp
         grid = mcomp.Grid(os.environ["MCOMP_CONFIG"])
         call = mcomp_calls(grid, grid.dict("texts"), grid.region("values"), grid.region("numbers"))[kind]
     else:
         import redis
-        call = redis_calls(redis.Redis(port=int(os.environ["REDIS_PORT"])))[kind]
-    more = True
-    while more:
-        start = time.perf_counter_ns()
-        check(call())
-        more = watch.record(start)
-    watch.report()
+        call = redis_calls(redis.Redis(**redis_address()))[kind]
+    for watch in rounds(seconds, WARM_BATCHES if kind.endswith("_many") else WARM, 1):
+        more = True
+        while more:
+            start = time.perf_counter_ns()
+            check(call())
+            more = watch.record(start)
 
 
-async def measure_many(store: str, kind: str, calls: int, watch: Stopwatch) -> None:
+async def measure_many(store: str, kind: str, calls: int, seconds: float) -> None:
     if store == "mcomp":
         from mcomp import aio
         grid = aio.Grid(os.environ["MCOMP_CONFIG"])
         call: Callable[[], Awaitable[Any]] = mcomp_calls(grid, grid.dict("texts"), await grid.region("values"), await grid.region("numbers"))[kind]
     else:
         from redis import asyncio as redis
-        call = redis_calls(redis.Redis(port=int(os.environ["REDIS_PORT"])))[kind]
+        call = redis_calls(redis.Redis(**redis_address()))[kind]
 
-    async def repeat() -> None:
+    async def repeat(watch: Stopwatch) -> None:
         more = True
         while more:
             start = time.perf_counter_ns()
             check(await call())
             more = watch.record(start)
 
-    await asyncio.gather(*(repeat() for _ in range(calls)))
-    watch.report()
+    for watch in rounds(seconds, WARM, calls):
+        await asyncio.gather(*(repeat(watch) for _ in range(calls)))
 
 
 if __name__ == "__main__":
     if sys.argv[3] == "1":
-        measure_one(sys.argv[1], sys.argv[2], Stopwatch(float(sys.argv[4])))
+        measure_one(sys.argv[1], sys.argv[2], float(sys.argv[4]))
     else:
-        asyncio.run(measure_many(sys.argv[1], sys.argv[2], int(sys.argv[3]), Stopwatch(float(sys.argv[4]))))
+        asyncio.run(measure_many(sys.argv[1], sys.argv[2], int(sys.argv[3]), float(sys.argv[4])))

@@ -3,10 +3,11 @@
 // usage: one mcomp|redis KIND CALLS SECONDS
 //
 // Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight, each in a goroutine. Prints a JSON object:
-// median latency in ns, calls per second, and client CPU time per call in ns.
+// median latency in ns, calls per second, and client CPU time per call in ns. Measures again for each line of standard input.
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -16,6 +17,7 @@ import (
 	"os"
 	"sort"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -26,13 +28,12 @@ import (
 )
 
 const (
-	warm    = 3000 // warm-up calls, which are not counted
 	entries = 100000
 	slots   = 1000
 	batch   = 100 // keys in one call of get_many and put_many
 )
 
-var entry, value = bytes.Repeat([]byte("x"), 100), bytes.Repeat([]byte("x"), 64)
+var entry, value = strings.Repeat("x", 100), bytes.Repeat([]byte("x"), 64)
 
 type calls map[string]func(ctx context.Context, rng *rand.Rand) error
 
@@ -68,7 +69,7 @@ func mcompCalls(ctx context.Context) calls {
 	}
 	return calls{
 		"get": func(ctx context.Context, rng *rand.Rand) error {
-			var found []byte
+			var found any
 			_, err := texts.Get(ctx, key(rng), &found)
 			return err
 		},
@@ -78,7 +79,7 @@ func mcompCalls(ctx context.Context) calls {
 			return texts.GetMany(ctx, someKeys(rng), &found)
 		},
 		"put_many": func(ctx context.Context, rng *rand.Rand) error {
-			entries := make(map[string][]byte, batch)
+			entries := make(map[string]string, batch)
 			for _, key := range someKeys(rng) {
 				entries[key] = entry
 			}
@@ -102,7 +103,11 @@ func mcompCalls(ctx context.Context) calls {
 }
 
 func redisCalls() calls {
-	server := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Getenv("REDIS_PORT")})
+	options := redis.Options{Addr: "127.0.0.1:" + os.Getenv("REDIS_PORT")}
+	if path := os.Getenv("REDIS_SOCKET"); path != "" {
+		options = redis.Options{Network: "unix", Addr: path}
+	}
+	server := redis.NewClient(&options)
 	name := func(kind string, rng *rand.Rand) string { return kind + strconv.Itoa(rng.Intn(slots)) }
 	return calls{
 		"get":      func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, key(rng)).Err() },
@@ -157,17 +162,32 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	warm := 3000
+	if strings.HasSuffix(os.Args[2], "_many") {
+		warm = 300
+	}
+	generators := make([]*rand.Rand, concurrency)
+	for i := range generators {
+		generators[i] = rand.New(rand.NewSource(int64(i)))
+	}
+	measure(ctx, call, generators, int64(warm), seconds)
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		measure(ctx, call, generators, int64(concurrency), seconds)
+	}
+}
+
+// measure runs a goroutine for each generator. After warm calls, which are not counted, it measures for the given time and prints the result.
+func measure(ctx context.Context, call func(context.Context, *rand.Rand) error, generators []*rand.Rand, warm int64, seconds float64) {
 	var number, end atomic.Int64
 	var start time.Time
 	var cpuStart time.Duration
 	var all sync.WaitGroup
-	latencies := make([][]time.Duration, concurrency)
+	latencies := make([][]time.Duration, len(generators))
 	repeat := func(i int) {
 		defer all.Done()
-		rng := rand.New(rand.NewSource(int64(i)))
 		for more := true; more; {
 			called := time.Now()
-			if err := call(ctx, rng); err != nil {
+			if err := call(ctx, generators[i]); err != nil {
 				log.Fatal(err)
 			}
 			now := time.Now()
@@ -178,10 +198,10 @@ func main() {
 				start, cpuStart = now, cpuTime()
 				end.Store(now.Add(time.Duration(seconds * float64(time.Second))).UnixNano())
 			}
-			more = n < warm || now.UnixNano() < end.Load() || end.Load() == 0
+			more = n <= warm || now.UnixNano() < end.Load() || end.Load() == 0
 		}
 	}
-	all.Add(concurrency)
+	all.Add(len(generators))
 	for i := range latencies {
 		go repeat(i)
 	}
