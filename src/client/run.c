@@ -63,6 +63,8 @@ static void on_event(struct conn *conn, bool readable, bool writable, bool faile
         return;
     }
     if (conn->state == CONN_SHAKING) {
+        if (readable && !failed)
+            route_record_activity(conn->queue->grid, conn->node, (enum process)conn->connecting.process, conn->queue->now_ns);
         conn_advance_handshake(conn);
         return;
     }

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <sys/epoll.h>
 
+#include "client/conn/failover_probe.h"
 #include "client/conn/send.h"
 #include "client/direct/direct_read.h"
 #include "client/regions/region_io.h"
@@ -15,7 +16,6 @@
 #define TAKEOVER_PAUSE_NS 100000000u /* but as long as the node's other process may be taking over, which it does within seconds */
 #define TAKEOVER_ATTEMPTS 64u
 #define REFUSED_USER_ATTEMPTS 4u     /* limits the pause after a refused Impersonate to 80 ms, since the next call waits that long for its error */
-#define HEAD_START_NS 100000000u     /* of the first address before the other process is tried, too */
 #define SCOUT_ATTEMPT_NS 500000000u  /* a scout's patience grows by so much with each attempt: one that is lost on the way must not cost seconds */
 
 /* ---- pauses ---- */

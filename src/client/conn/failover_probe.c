@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/conn/failover_probe.h"
 
+#include <poll.h>
+
 #include "client/conn/connect.h"
 #include "client/conn/receive.h"
 #include "client/conn/send.h"
@@ -54,6 +56,15 @@ static bool needs_probe(const struct conn *conn)
     return is_connecting(conn) || (conn->state == CONN_READY && conn->under_way > 0 && is_ping_unanswered(conn));
 }
 
+/** Returns true if a connection is slow to set up only because one side is busy, so that probes would just add TLS handshakes to its work. Either its
+ *  process has recently advanced a handshake of this handle, or the next step is the client's. */
+static bool is_setup_advancing(const struct conn *conn)
+{
+    uint64_t active_ns = route_last_activity_ns(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+    struct pollfd socket = {.fd = conn->socket.fd, .events = conn->state == CONN_CONNECTING ? POLLOUT : POLLIN};
+    return (active_ns && conn->queue->now_ns < active_ns + PING_AFTER_NS) || poll(&socket, 1, 0) > 0;
+}
+
 static void start_probe(struct conn *conn)
 {
     if (!conn->probe.other)
@@ -83,6 +94,8 @@ uint64_t failover_probe_check(struct conn *conn)
         TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node);
     else if (conn->state == CONN_READY && !is_ping_unanswered(conn))
         send_ping(conn);
+    else if (is_connecting(conn) && is_setup_advancing(conn))
+        next = now + HEAD_START_NS;
     else
         start_probe(conn);
     conn_schedule_probe(conn, next);

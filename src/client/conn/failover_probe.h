@@ -8,7 +8,8 @@
  *      800 ms   open a probe connection to the other process and send Hello, every 100 ms
  *
  *  Only the process that serves the node accepts Hello. Once the probe succeeds, the old connection is treated as lost and the probe
- *  replaces it. If the old process responds first, nothing changes. A probe is also started when connecting takes too long.
+ *  replaces it. If the old process responds first, nothing changes. A probe is also started when connecting takes 100 ms, unless
+ *  the process has advanced any TLS handshake in the last 400 ms.
  *
  *  None of this is called if each node has one process. */
 #ifndef CLIENT_CONN_FAILOVER_PROBE_H
@@ -16,6 +17,7 @@
 
 #include "client/conn/conn.h"
 
+#define HEAD_START_NS UINT64_C(100000000) /* time that connecting may take before the other process is probed */
 #define PROBE_WAIT_NS UINT64_C(25000000) /* longest blocking receive, so that the periodic check still runs */
 
 /** Call after sending: schedules the check for an unresponsive peer, unless it is already scheduled. */

@@ -20,6 +20,7 @@ struct node_addresses {
     struct address_list process[2];
     bool known;           /* the cached addresses are valid */
     enum process serving; /* the process last known to serve the node */
+    uint64_t active_ns[2]; /* when each process last advanced a TLS handshake; monotonic */
 };
 
 struct address_cache {
@@ -148,6 +149,22 @@ void route_record_success(const struct mcomp *grid, uint32_t node, enum process 
     struct node_addresses *entry = &grid->address_cache->entry[node];
     LOCK_GUARD(&entry->lock);
     entry->serving = process;
+}
+
+void route_record_activity(const struct mcomp *grid, uint32_t node, enum process process, uint64_t now_ns)
+{
+    if (!grid->address_cache)
+        return;
+    struct node_addresses *entry = &grid->address_cache->entry[node];
+    LOCK_GUARD(&entry->lock);
+    entry->active_ns[process] = now_ns;
+}
+
+uint64_t route_last_activity_ns(const struct mcomp *grid, uint32_t node, enum process process)
+{
+    struct node_addresses *entry = &grid->address_cache->entry[node];
+    LOCK_GUARD(&entry->lock);
+    return entry->active_ns[process];
 }
 
 void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered)

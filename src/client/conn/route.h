@@ -44,6 +44,12 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
 /** Records which process serves the node, so that other connections try it first. */
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);
 
+/** Records that a process has just advanced a TLS handshake, so it is alive. */
+void route_record_activity(const struct mcomp *grid, uint32_t node, enum process process, uint64_t now_ns);
+
+/** Returns the time of the last route_record_activity(), or 0. The grid must have two copies. */
+uint64_t route_last_activity_ns(const struct mcomp *grid, uint32_t node, enum process process);
+
 /** Reports that every address failed, or led to the wrong node. Invalidates the cache unless `answered`, which means that a process replied
  *  that it is not serving the node. */
 void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered);

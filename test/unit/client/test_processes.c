@@ -3,10 +3,13 @@
  * Each node has a second fake server with different data, which shows which process replied. */
 #include "fixture.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "client/conn/connect.h"
+#include "client/conn/failover_probe.h"
 #include "config/config.h"
 #include "mcomp_look.h"
 
@@ -431,6 +434,60 @@ static void detects_wrong_node(void **state)
     mcomp_close(processes);
 }
 
+/* ---- slow connection setup ---- */
+
+static void wait_for_socket(const struct conn *conn, short events)
+{
+    while (poll(&(struct pollfd){.fd = conn->socket.fd, .events = events}, 1, -1) != 1)
+        continue;
+}
+
+/** Returns the connection to node 0 once it has sent Hello. The queue has not run, so no timer has. */
+static struct conn *start_connecting(struct mcomp_queue **queue)
+{
+    static char there[5];
+    static struct record record;
+    ASSERT_OK(mcomp_queue_open(grid, queue, &fixture.error));
+    ASSERT_OK(mcomp_queue_read(*queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
+    mcomp_queue_flush(*queue);
+    struct conn *conn = (*queue)->conns[0];
+    wait_for_socket(conn, POLLOUT);
+    if (conn->state == CONN_CONNECTING)
+        conn_connected(conn);
+    mcomp_queue_flush(*queue);
+    assert_int_equal(conn->state, CONN_HELLO);
+    return conn;
+}
+
+static bool probes_after(struct conn *conn, uint64_t ms)
+{
+    conn->queue->now_ns += ms * 1000000u;
+    (void)failover_probe_check(conn);
+    return conn->probe.other != NULL;
+}
+
+static void slow_client_starts_no_probe(void **state)
+{
+    struct mcomp_queue *queue;
+    (void)state;
+    struct conn *conn = start_connecting(&queue);
+    wait_for_socket(conn, POLLIN);
+    assert_false(probes_after(conn, 1000));
+    mcomp_queue_close(queue);
+}
+
+static void other_handshakes_postpone_the_probe(void **state)
+{
+    struct mcomp_queue *queue;
+    (void)state;
+    freeze(home(0));
+    struct conn *conn = start_connecting(&queue);
+    route_record_activity(grid, 0, PROCESS_HOME, queue->now_ns);
+    assert_false(probes_after(conn, 300));
+    assert_true(probes_after(conn, 300));
+    mcomp_queue_close(queue);
+}
+
 #define TEST(function) cmocka_unit_test_setup_teardown(function, setup, teardown)
 
 int main(void)
@@ -451,6 +508,8 @@ int main(void)
         TEST(keeps_connection_when_primary_recovers),
         TEST(slow_primary_causes_no_failover),
         TEST(skips_unresponsive_process_on_connect),
+        TEST(slow_client_starts_no_probe),
+        TEST(other_handshakes_postpone_the_probe),
         TEST(one_address_leads_to_both),
         TEST(each_process_can_be_queried),
         TEST(detects_wrong_node),
