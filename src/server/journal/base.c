@@ -5,7 +5,9 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "base/lock_guard.h"
+#include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/changes/notes.h"
@@ -13,6 +15,9 @@
 
 #define LEAD_BYTES (UINT64_C(64) << 20) /* how far the clients' records may run ahead of this thread's, in bytes */
 #define MILESTONES 256u /* number of points per job at which its progress is noted */
+#define SLICE_BYTES (UINT64_C(256) << 10) /* a paced base records this much at a time */
+#define SLICE_WAIT_NS UINT64_C(20000000)  /* longest wait for a slice to be stored, and longest pause after it */
+#define POLL_NS UINT64_C(500000)
 
 /** A job's records for all stripes below `stripe` are before `position`. */
 struct milestone {
@@ -22,11 +27,14 @@ struct milestone {
 
 struct journal_base {
     struct segment *segment; /* borrowed */
+    struct feed *feed;       /* borrowed */
     void (*recorded)(void *arg);
     void *arg;
     uint32_t stripes;
     _Atomic uint32_t visited; /* stripes that the current job has visited */
     _Atomic bool stopping;
+    _Atomic bool is_paced;
+    _Atomic uint64_t growth;  /* argument of the last journal_base_report_growth() */
     pthread_t thread;
     pthread_mutex_t lock;       /* guards the fields below */
     pthread_cond_t changed;
@@ -46,6 +54,37 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
     if (hold != *held)
         segment_changes_block_writers(segment, hold);
     *held = hold;
+}
+
+/** Returns true if the base may wait for the clients' sake. It stops waiting well before throttle_clients() would block them, so pauses cannot use up the
+ *  space that is reserved for it. It also hurries while a copy that is not in sync may need it. */
+static bool may_pause(struct journal_base *base, uint64_t begin, uint64_t own)
+{
+    uint64_t limit = 2 * own + LEAD_BYTES / 4;
+    return atomic_load(&base->is_paced) && !atomic_load(&base->stopping) && segment_changes_end(base->segment) - begin <= limit &&
+           atomic_load(&base->growth) <= limit && !feed_is_catching_up(base->feed);
+}
+
+/** Sleeps for POLL_NS, or until the thread must stop. */
+static void pause_briefly(struct journal_base *base)
+{
+    LOCK_GUARD(&base->lock);
+    if (!atomic_load(&base->stopping))
+        (void)clock_cond_wait(&base->changed, &base->lock, clock_mono_ns() + POLL_NS);
+}
+
+/** Waits until the slice just recorded is stored, and then as long again. It polls, because each change of a client can end the wait. */
+static void yield_to_clients(struct journal_base *base, uint64_t begin, uint64_t own)
+{
+    if (!may_pause(base, begin, own))
+        return;
+    const struct feed_ticket ticket = feed_request_all(base->feed, feed_position(base->feed), false);
+    uint64_t start_ns = clock_mono_ns();
+    while (!feed_has_confirmed(base->feed, &ticket) && clock_mono_ns() < start_ns + SLICE_WAIT_NS && may_pause(base, begin, own))
+        pause_briefly(base);
+    uint64_t now_ns = clock_mono_ns(), until_ns = now_ns + (now_ns - start_ns < SLICE_WAIT_NS ? now_ns - start_ns : SLICE_WAIT_NS);
+    while (clock_mono_ns() < until_ns && may_pause(base, begin, own))
+        pause_briefly(base);
 }
 
 static void add_milestone(struct journal_base *base, uint32_t stripe)
@@ -76,6 +115,8 @@ static bool run_job(struct journal_base *base, enum journal_job job, uint32_t fi
             continue;
         own += stripe_bytes;
         throttle_clients(segment, begin, own, &held);
+        if (own % SLICE_BYTES < stripe_bytes)
+            yield_to_clients(base, begin, own);
     }
     if (held)
         segment_changes_block_writers(segment, false);
@@ -118,9 +159,11 @@ static void *base_main(void *arg)
     return NULL;
 }
 
-void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
+static void begin_job(struct journal_base *base, enum journal_job job, uint32_t first_stripe, bool is_paced)
 {
     pthread_mutex_lock(&base->lock);
+    atomic_store(&base->is_paced, is_paced);
+    atomic_store(&base->growth, 0);
     base->job = job;
     base->done = false;
     base->first_stripe = first_stripe;
@@ -128,6 +171,21 @@ void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_
     atomic_store(&base->visited, first_stripe);
     pthread_cond_signal(&base->changed);
     pthread_mutex_unlock(&base->lock);
+}
+
+void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
+{
+    begin_job(base, job, first_stripe, false);
+}
+
+void journal_base_begin_paced(struct journal_base *base)
+{
+    begin_job(base, JOURNAL_JOB_BASE, 0, true);
+}
+
+void journal_base_report_growth(struct journal_base *base, uint64_t bytes)
+{
+    atomic_store(&base->growth, bytes);
 }
 
 uint32_t journal_base_progress(struct journal_base *base, uint64_t position)
@@ -160,17 +218,19 @@ uint32_t journal_base_percent(const struct journal_base *base)
     return (uint32_t)((uint64_t)atomic_load_explicit(&base->visited, memory_order_relaxed) * 100 / base->stripes);
 }
 
-enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)
+enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, struct feed *feed, void (*recorded)(void *arg), void *arg,
+                                     struct err *err)
 {
     struct journal_base *base = calloc(1, sizeof *base);
     if (!base)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
     base->segment = segment;
+    base->feed = feed;
     base->recorded = recorded;
     base->arg = arg;
     base->stripes = segment_stripe_count(segment);
     pthread_mutex_init(&base->lock, NULL);
-    pthread_cond_init(&base->changed, NULL);
+    clock_cond_init(&base->changed);
     int rc = pthread_create(&base->thread, NULL, base_main, base);
     if (rc != 0) {
         free(base);

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 
+struct feed;
 struct journal_base;
 struct segment;
 
@@ -18,8 +19,10 @@ enum journal_job {
     JOURNAL_JOB_BASE /* record every stripe that was ever written */
 };
 
-/** Starts the thread, which calls `recorded` after each job. The segment is borrowed. Errors: RESOURCE_EXHAUSTED; those of pthread_create(3). */
-MUST_CHECK enum mcomp_status journal_base_start(struct journal_base **base, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err);
+/** Starts the thread, which calls `recorded` after each job. The segment and the feed are borrowed.
+ *  Errors: RESOURCE_EXHAUSTED; those of pthread_create(3). */
+MUST_CHECK enum mcomp_status journal_base_start(struct journal_base **base, struct segment *segment, struct feed *feed, void (*recorded)(void *arg), void *arg,
+                                                struct err *err);
 
 /** Stops and frees the thread. Abandons an unfinished base, but completes a gap while changes are still recorded. Accepts NULL. */
 void journal_base_stop(struct journal_base *base);
@@ -28,8 +31,16 @@ void journal_base_stop(struct journal_base *base);
 void journal_base_interrupt(struct journal_base *base);
 bool journal_base_has_stopped(struct journal_base *base);
 
-/** Starts a job. Recording must be on, and the previous job must be complete. `first_stripe` is nonzero to resume an interrupted base. */
+/** Starts a job that runs at full speed. Recording must be on, and the previous job must be complete. `first_stripe` is nonzero to resume an interrupted
+ *  base. */
 void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe);
+
+/** Like journal_base_begin(), for a base that only frees space. It is recorded in small slices with pauses, because the response to a client's change waits
+ *  for all earlier records. Call journal_base_report_growth() while it runs. */
+void journal_base_begin_paced(struct journal_base *base);
+
+/** Reports by how many bytes the journal has grown since the base began, including the padding of blocks. Any thread. */
+void journal_base_report_growth(struct journal_base *base, uint64_t bytes);
 
 /** Returns a stripe number such that the job's records for all lower stripes are before `position`. Any thread. */
 uint32_t journal_base_progress(struct journal_base *base, uint64_t position);

@@ -30,6 +30,12 @@ static uint64_t used_bytes(const struct journal *journal)
     return journal_bytes(journal) - journal_free_bytes(journal);
 }
 
+/** Returns how much of the ring has been written since `location`. */
+static uint64_t bytes_since(const struct journal *journal, const struct journal_location *location)
+{
+    return (journal_next_location(journal)->offset + journal_bytes(journal) - location->offset) % journal_bytes(journal);
+}
+
 static void set_complete(struct journal_writer *writer)
 {
     char keys[64];
@@ -119,8 +125,10 @@ void writer_manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
     atomic_store_explicit(&writer->used, used_bytes(journal), memory_order_relaxed);
-    if (writer->job == JOURNAL_JOB_BASE)
+    if (writer->job == JOURNAL_JOB_BASE) {
+        journal_base_report_growth(writer->base, bytes_since(journal, &writer->begin));
         finish_base(writer);
+    }
     check_damage(writer);
     if (writer->job != JOURNAL_JOB_NONE || writer->options.follows || atomic_load(&writer->stopping) || atomic_load(&writer->is_detached))
         return;
@@ -139,5 +147,10 @@ void writer_manage_bases(struct journal_writer *writer)
     bool is_usable = first_stripe == 0 && atomic_load(&writer->is_complete);
     atomic_store(&writer->checkpoint_from, is_usable ? segment_changes_end(writer->options.segment) : 0);
     writer->job = JOURNAL_JOB_BASE;
-    journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe && DEFECT(RESUME_TOO_LATE) ? segment_stripe_count(writer->options.segment) : first_stripe);
+    if (first_stripe && DEFECT(RESUME_TOO_LATE))
+        first_stripe = segment_stripe_count(writer->options.segment);
+    if (first_stripe == 0 && writer_has_usable_base(writer) && writer_has_space_for(writer, RESERVED_BASES - 1))
+        journal_base_begin_paced(writer->base);
+    else
+        journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe);
 }

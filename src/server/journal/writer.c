@@ -481,7 +481,8 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
 
 enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait, struct err *err)
 {
-    enum mcomp_status code = writer->options.follows ? MCOMP_OK : journal_base_start(&writer->base, writer->options.segment, recorded_cb, writer, err);
+    const struct journal_writer_options *options = &writer->options;
+    enum mcomp_status code = options->follows ? MCOMP_OK : journal_base_start(&writer->base, options->segment, options->feed, recorded_cb, writer, err);
     if (code != MCOMP_OK)
         return code;
     if (writer->job != JOURNAL_JOB_NONE)
