@@ -6,8 +6,8 @@
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the server does, and latency counts from the
  * time at which a call was due.
  *
- * Prints "ready" when the measurement starts, and then a JSON object with the rate, the latencies (0 with RATE 0), and the CPU time of this program and of
- * the servers. */
+ * Prints "ready" after the warm-up, and waits for a byte or the end of its standard input. Then it measures, and prints a JSON object with the rate, the
+ * latencies (0 with RATE 0), and the CPU time of this program and of the servers. */
 #include "load.h"
 
 #include <errno.h>
@@ -259,6 +259,7 @@ static void measure(uint64_t duration_ns, double rate, char *const *server_pids)
 {
     puts("ready");
     fflush(stdout);
+    (void)getchar();
     uint64_t server_ns = sum_cpu_ns(server_pids), client_ns = get_cpu_ns(0), start_ns = clock_mono_ns();
     run(duration_ns, rate);
     double took_ns = (double)(clock_mono_ns() - start_ns), calls = (double)load.completed;

@@ -9,6 +9,7 @@ import os
 import socket
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 
 from measure import READY_S, Redis, tool
@@ -19,6 +20,8 @@ from lib.waiting import wait_until
 from lib.wire import Connection
 
 SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
+CHECKPOINT_BYTES = 512 << 20  # A journal starts a checkpoint when it holds four times the segment size.
+FILLER_BYTES = 1 << 20
 Result = dict[str, float]
 
 
@@ -31,15 +34,20 @@ class Server:
     pids: list[int]
     environment: dict[str, str]
     events: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # each returns when its background work has ended
-    get_journal_bytes: Callable[[], int] | None = None  # only if checkpoints cannot be requested; the result drops when one completes
+    preparations: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # by event; run between the warm-up and the measurement
 
     def measure(self, workload: str, connections: int, depth: int, seconds: float, rate: float = 0, event: str = "") -> Result:
         """Runs load.c, and starts the event when the measurement starts."""
         command = [tool("workloads/load"), self.driver, self.port, workload, connections, depth, seconds, rate, *self.pids]
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
-        with subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, env={**inherited, **self.environment}) as load:
+        with subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**inherited, **self.environment}) as load:
+            assert load.stdin
             assert load.stdout
-            if load.stdout.readline() and event:
+            is_ready = bool(load.stdout.readline())
+            if is_ready and event in self.preparations:
+                self.preparations[event]()
+            load.stdin.close()
+            if is_ready and event:
                 self.events[event]()
             output = load.stdout.read()
         if load.returncode != 0:
@@ -71,10 +79,32 @@ def get_region(grid: Grid, name: str) -> dict[str, int]:
     return json.loads(grid.mcomp("region", "show", name, "--json").stdout)
 
 
-def get_journal_bytes(grid: Grid) -> int:
-    """Returns how much of its journal the cache's node uses."""
-    with Connection(grid.port(get_region(grid, "dict/cache")["nodes"][0]), hello=False, tls=True, environment=grid.become) as connection:
-        return connection.call("status")["node_status"]["journal_used"]
+class CheckpointTrigger:
+    """Checkpoints cannot be requested, so this fills the journal of the cache's node until the next few puts start one."""
+
+    def __init__(self, grid: Grid) -> None:
+        node = get_region(grid, "dict/cache")["nodes"][0]
+        grid.mcomp("region", "create", "filler", FILLER_BYTES, "--node", node)
+        self.address = get_region(grid, "filler")["address"]
+        self.connection = Connection(grid.port(node), tls=True, environment=grid.become)
+
+    def get_journal_bytes(self) -> int:
+        return self.connection.call("status")["node_status"]["journal_used"]
+
+    def wait_for_checkpoint(self) -> None:
+        deadline = time.monotonic() + READY_S
+        while self.get_journal_bytes() >= CHECKPOINT_BYTES - FILLER_BYTES * 4:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"no checkpoint has completed in {READY_S} s")
+            time.sleep(0.05)
+
+    def fill_journal(self) -> None:
+        if self.get_journal_bytes() >= CHECKPOINT_BYTES:
+            self.wait_for_checkpoint()
+        while (missing := (CHECKPOINT_BYTES - self.get_journal_bytes()) // FILLER_BYTES - 2) > 0:
+            writes = [self.connection.send("write", address=self.address, data=bytes(FILLER_BYTES)) for _ in range(min(missing, 16))]
+            if any(self.connection.receive()["status"] != "OK" for _ in writes):
+                raise RuntimeError("a write that should fill the journal has failed")
 
 
 def migrate_cache(grid: Grid) -> None:
@@ -99,8 +129,10 @@ def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterat
         server = Server("mcomp", threads, "mcomp", 0, [daemon.process.pid for daemon in grid.past],
                         {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
                         {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": lambda: migrate_cache(grid)})
-        if disk:
-            server.get_journal_bytes = lambda: get_journal_bytes(grid)
+        if disk and not is_lazy:
+            trigger = CheckpointTrigger(grid)
+            stack.callback(trigger.connection.close)
+            server.preparations["checkpoint"], server.events["checkpoint"] = trigger.fill_journal, trigger.wait_for_checkpoint
         yield server
 
 
