@@ -390,6 +390,16 @@ static enum mcomp_status open_names(struct server *server, struct err *err)
     return MCOMP_OK;
 }
 
+static uint64_t count_requests(const void *arg)
+{
+    const struct server *server = arg;
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < server->config.server.io_threads; i++)
+        for (uint32_t op = 0; op < WIRE_OP_COUNT; op++)
+            count += stat_get(&server->io[i]->stats.operation[op].count);
+    return count;
+}
+
 enum mcomp_status server_start(struct server *server, struct err *err)
 {
     server->started_ns = clock_mono_ns();
@@ -424,7 +434,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     if (code == MCOMP_OK && is_first_start_with_journal(server))
         node_state_save(&server->node.lost->state, segment_info(server->node.segment).id);
     if (code == MCOMP_OK)
-        code = migration_thread_start(&server->migration, &server->node, server->workers, server->side == COUNCIL_SECOND, server->listen_at, err);
+        code = migration_thread_start(&server->migration, &server->node, server->workers, server->side == COUNCIL_SECOND, server->listen_at,
+                                      (struct request_counter){count_requests, server}, err);
     if (code != MCOMP_OK)
         return code;
     const struct recovery_server own = {

@@ -148,6 +148,7 @@ enum mcomp_status part_copy_pass(struct part_copy *copy, uint64_t until_ns, stru
     uint64_t table_end = dict.is_log ? DICT_TABLE_AT : dict_table_end(&dict), end = dict_block_offset(&dict, dict.used);
     uint64_t total_bytes = table_end - DICT_TABLE_AT + end - dict.first;
     migration_report_progress(copy->context->shared, copy->visited_pages * PAGE_BYTES, total_bytes);
+    pacer_start(&copy->context->pacer);
     for (uint64_t offset = DICT_TABLE_AT; offset < end && status == MCOMP_OK; offset += PAGE_BYTES) {
         uint64_t chunks = copy->chunks;
         offset = offset == table_end ? dict.first : offset;
@@ -155,6 +156,8 @@ enum mcomp_status part_copy_pass(struct part_copy *copy, uint64_t until_ns, stru
         if (chunks == copy->chunks)
             continue;
         migration_report_progress(copy->context->shared, copy->visited_pages * PAGE_BYTES, total_bytes);
+        if (copy->is_paced && status == MCOMP_OK && pacer_yield(&copy->context->pacer))
+            pass->has_paused = true;
         if (clock_mono_ns() > until_ns) {
             pass->is_complete = false;
             break;

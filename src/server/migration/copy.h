@@ -18,6 +18,7 @@ struct part_copy {
     uint64_t token, chunks;  /* as in the target's header */
     uint64_t *page_writes;   /* owned; for each page of the source, 1 + its write counter when it was copied, or 0 */
     uint64_t visited_pages;  /* pages that were copied at least once */
+    bool is_paced;           /* passes pause between chunks while the node is busy */
     /* The chunk that is being filled: */
     uint8_t *buffer;         /* owned */
     uint32_t buffer_bytes, filled_bytes, range_count;
@@ -38,6 +39,7 @@ MUST_CHECK enum mcomp_status part_copy_read_header(const struct part_copy *copy,
 struct copy_pass {
     uint64_t pages;   /* pages that were copied */
     bool is_complete; /* no page was left out, for lack of time or because a transaction had locked it */
+    bool has_paused;  /* see part_copy.is_paced */
 };
 
 /** Copies the pages that are new or have changed, and stops after the first chunk that ends later than `until_ns`. After an error, the copy is useless. */

@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/policy.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/copy.h"
@@ -115,6 +116,22 @@ static enum mcomp_status drop_leftover(struct migration_context *context, const 
     return update_commit(&update);
 }
 
+static enum mcomp_status yield_cb(void *arg, uint64_t address UNUSED, uint64_t bytes UNUSED, struct err *err UNUSED)
+{
+    (void)pacer_yield(arg);
+    return MCOMP_OK;
+}
+
+/** Zeroes a dropped region, and frees its entry. That changes no live entry, so the policy needs no admit(). */
+static enum mcomp_status clear_leftover(struct migration_context *context, const struct region_entry *entry)
+{
+    const struct region_policy policy = {.check_progress = yield_cb, .arg = &context->pacer};
+    struct region_call call = context->call;
+    call.policy = &policy;
+    pacer_start(&context->pacer);
+    return region_clear_dropped(&call, &context->directory, entry->info.id);
+}
+
 enum mcomp_status migration_clean_up(struct migration_context *context)
 {
     char name[MCOMP_REGION_NAME_BYTES];
@@ -140,7 +157,7 @@ enum mcomp_status migration_clean_up(struct migration_context *context)
         context->needs_clean_up = true;
         if (migration_is_stopping(context->shared))
             return migration_fail(context, MCOMP_CANCELLED, "the node is stopping");
-        status = leftover->state == REGION_DROPPED ? region_clear_dropped(&context->call, directory, leftover->info.id) : drop_leftover(context, leftover);
+        status = leftover->state == REGION_DROPPED ? clear_leftover(context, leftover) : drop_leftover(context, leftover);
         if (status != MCOMP_OK && status != MCOMP_ABORTED)
             return status;
     }
@@ -365,15 +382,21 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
 
 /* ---- the whole migration ---- */
 
-/** Copies all pages, and then the changed ones for as long as each pass halves their number. */
+/** Copies all pages, and then the changed ones for as long as each pass halves their number. If paced passes no longer do, it tries full speed,
+ *  so that pacing does not leave more pages for the seal. */
 static enum mcomp_status copy_while_open(struct migration *migration)
 {
     struct copy_pass pass = {.pages = UINT64_MAX};
+    migration->copy.is_paced = true;
     for (;;) {
         uint64_t previous_pages = pass.pages;
         enum mcomp_status status = part_copy_pass(&migration->copy, UINT64_MAX, &pass);
-        if (status != MCOMP_OK || pass.pages <= FEW_PAGES || pass.pages > previous_pages / 2)
+        if (status == MCOMP_OK && pass.pages > FEW_PAGES && pass.pages <= previous_pages / 2)
+            continue;
+        migration->copy.is_paced = false;
+        if (status != MCOMP_OK || pass.pages <= FEW_PAGES || !pass.has_paused)
             return status;
+        pass.pages = UINT64_MAX;
     }
 }
 

@@ -7,6 +7,7 @@
 
 #include "client/regions/directory_access.h"
 #include "core/structures/dict.h"
+#include "server/migration/pacing.h"
 #include "server/request/node.h"
 
 #define MIGRATION_TARGET_PREFIX "migration/"
@@ -20,6 +21,7 @@ struct migration_context {
     const struct node *node;
     struct migration_shared *shared;   /* state that other threads see (shared.h) */
     struct workers *workers;           /* for steps, which need a worker's executor */
+    struct pacer pacer;
     bool is_second;                    /* this is the node's second process */
     const struct config_endpoint *listen_at;
     uint32_t node_count;               /* the node count that call.grid knows */

@@ -275,6 +275,25 @@ void migration_pause(struct migration_shared *shared, uint64_t duration_ns)
     pthread_mutex_unlock(&shared->lock);
 }
 
+static bool is_urgent_locked(const struct migration_shared *shared)
+{
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++)
+        if (record->state == RECORD_QUEUED || (record->state == RECORD_TAKEN && record->demand.need == SPACE_FULL))
+            return true;
+    return shared->is_stopping;
+}
+
+bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t duration_ns)
+{
+    uint64_t until_ns = clock_mono_ns() + duration_ns;
+    pthread_mutex_lock(&shared->lock);
+    bool pauses = !is_urgent_locked(shared);
+    while (!is_urgent_locked(shared) && clock_mono_ns() < until_ns)
+        (void)clock_cond_wait(&shared->changed, &shared->lock, until_ns);
+    pthread_mutex_unlock(&shared->lock);
+    return pauses;
+}
+
 /* ---- status ---- */
 
 void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split)

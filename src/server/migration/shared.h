@@ -86,6 +86,10 @@ bool migration_is_stopping(struct migration_shared *shared);
 /** Blocks for this long, or until the thread must stop. */
 void migration_pause(struct migration_shared *shared, uint64_t duration_ns);
 
+/** Like migration_pause(), but returns early if the thread is working for a step that does not fit, or another demand is queued. Returns true if it paused
+ *  at all. */
+bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t duration_ns);
+
 /* ---- status ---- */
 
 void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split);

@@ -220,7 +220,7 @@ static void free_thread(struct migration_thread *thread)
 }
 
 enum mcomp_status migration_thread_start(struct migration_thread **started, const struct node *node, struct workers *workers, bool is_second,
-                                         const struct config_endpoint *listen_at, struct err *err)
+                                         const struct config_endpoint *listen_at, struct request_counter counter, struct err *err)
 {
     if (node->config->migration == CONFIG_MIGRATION_OFF)
         return MCOMP_OK;
@@ -231,7 +231,8 @@ enum mcomp_status migration_thread_start(struct migration_thread **started, cons
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the migration thread");
     }
     thread->context = (struct migration_context){.node = node, .shared = node->migration, .workers = workers, .is_second = is_second, .listen_at = listen_at,
-                                                 .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error}, .zero_writes = zero_writes};
+                                                 .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error}, .zero_writes = zero_writes,
+                                                 .pacer = {.shared = node->migration, .counter = counter}};
     int rc = pthread_create(&thread->thread, NULL, migration_main, thread);
     if (rc != 0) {
         free_thread(thread);

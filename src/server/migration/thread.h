@@ -3,6 +3,7 @@
 #ifndef SERVER_MIGRATION_THREAD_H
 #define SERVER_MIGRATION_THREAD_H
 
+#include "server/migration/pacing.h"
 #include "server/request/node.h"
 #include "server/request/workers.h"
 
@@ -10,7 +11,7 @@ struct migration_thread;
 
 /** Starts the thread, unless migration is off. node->migration must exist. All pointers are borrowed. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status migration_thread_start(struct migration_thread **thread, const struct node *node, struct workers *workers, bool is_second,
-                                                    const struct config_endpoint *listen_at, struct err *err);
+                                                    const struct config_endpoint *listen_at, struct request_counter counter, struct err *err);
 
 /** Tells the thread to stop, and gives it a moment to finish its requests. Call it while the server still serves them. Accepts NULL. */
 void migration_thread_begin_stop(struct migration_thread *thread);

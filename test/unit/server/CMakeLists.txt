@@ -26,6 +26,7 @@ mcomp_unit_test(server_disk_watch replication/test_disk_watch.c LINK mcomp_serve
 target_link_options(test_server_primary PRIVATE -Wl,--wrap=record_sender_last_progress_ns)
 mcomp_unit_test(server_failover replication/test_failover.c LINK mcomp_server)
 mcomp_unit_test(server_backup replication/test_backup.c LINK mcomp_server)
+mcomp_unit_test(server_pacing migration/test_pacing.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_base journal/test_base.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_follower journal/test_follower.c LINK segment_fixture mcomp_server)
 target_link_options(test_server_follower PRIVATE -Wl,--wrap=fdatasync,--wrap=fsync)

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/pacing.h"
+
+#include "base/clock.h"
+#include "server/migration/shared.h"
+
+#define OWN_REQUESTS_MAX 16u            /* per step; any more are those of clients */
+#define PAUSE_NS_MAX UINT64_C(20000000)
+
+void pacer_start(struct pacer *pacer)
+{
+    pacer->requests = pacer->counter.get(pacer->counter.arg);
+    pacer->step_start_ns = clock_mono_ns();
+}
+
+bool pacer_yield(struct pacer *pacer)
+{
+    uint64_t requests = pacer->counter.get(pacer->counter.arg), pause_ns = 2 * (clock_mono_ns() - pacer->step_start_ns);
+    bool is_busy = requests - pacer->requests > OWN_REQUESTS_MAX;
+    bool has_paused = is_busy && migration_pause_unless_urgent(pacer->shared, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+    pacer->requests = requests;
+    pacer->step_start_ns = clock_mono_ns();
+    return has_paused;
+}
