@@ -64,7 +64,7 @@ static void on_event(struct conn *conn, bool readable, bool writable, bool faile
     }
     if (conn->state == CONN_SHAKING) {
         if (readable && !failed)
-            route_record_activity(conn->queue->grid, conn->node, (enum process)conn->connecting.process, conn->queue->now_ns);
+            conn_record_activity(conn);
         conn_advance_handshake(conn);
         return;
     }

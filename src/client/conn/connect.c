@@ -143,6 +143,16 @@ const char *conn_address(const struct conn *conn)
     return route_address_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
 }
 
+void conn_record_activity(const struct conn *conn)
+{
+    route_record_activity(conn->queue->grid, conn->node, (enum process)conn->connecting.process, conn->queue->now_ns);
+}
+
+uint64_t conn_last_activity_ns(const struct conn *conn)
+{
+    return route_last_activity_ns(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+}
+
 bool conn_is_unreachable(const struct conn *conn)
 {
     return conn->state != CONN_READY && conn->connecting.attempts >= 2;

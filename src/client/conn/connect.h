@@ -20,6 +20,10 @@ void conn_connected(struct conn *conn);
 /** Advances the TLS handshake. May run user callbacks if the node rejects the client. */
 void conn_advance_handshake(struct conn *conn);
 
+/** Like route_record_activity() and route_last_activity_ns(), for the process that the connection leads to. */
+void conn_record_activity(const struct conn *conn);
+uint64_t conn_last_activity_ns(const struct conn *conn);
+
 /** Handles the response to Hello or Impersonate. May run user callbacks if the node rejects the client. Returns false if the caller must stop reading from
  *  the connection. */
 bool conn_handle_hello(struct conn *conn, const struct wire_response *response);

@@ -60,7 +60,7 @@ static bool needs_probe(const struct conn *conn)
  *  process has recently advanced a handshake of this handle, or the next step is the client's. */
 static bool is_setup_advancing(const struct conn *conn)
 {
-    uint64_t active_ns = route_last_activity_ns(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+    uint64_t active_ns = conn_last_activity_ns(conn);
     struct pollfd socket = {.fd = conn->socket.fd, .events = conn->state == CONN_CONNECTING ? POLLOUT : POLLIN};
     return (active_ns && conn->queue->now_ns < active_ns + PING_AFTER_NS) || poll(&socket, 1, 0) > 0;
 }

@@ -9,7 +9,6 @@ import os
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 
 from measure import READY_S, Redis, tool
@@ -92,11 +91,7 @@ class CheckpointTrigger:
         return self.connection.call("status")["node_status"]["journal_used"]
 
     def wait_for_checkpoint(self) -> None:
-        deadline = time.monotonic() + READY_S
-        while self.get_journal_bytes() >= CHECKPOINT_BYTES - FILLER_BYTES * 4:
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"no checkpoint has completed in {READY_S} s")
-            time.sleep(0.05)
+        wait_until(lambda: self.get_journal_bytes() < CHECKPOINT_BYTES - FILLER_BYTES * 4, READY_S, "the end of a checkpoint")
 
     def fill_journal(self) -> None:
         if self.get_journal_bytes() >= CHECKPOINT_BYTES:
