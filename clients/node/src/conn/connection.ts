@@ -320,7 +320,8 @@ export class Connection implements FrameSink, MonitoredConnection {
                 this.refused(why);
             return false;
         }
-        const result = response.result.value as HelloResult, differs = findMismatch(this.context, this.node, result), wrong = differs && `configurations differ: ${differs}`;
+        const result = response.result.value as HelloResult, differs = findMismatch(this.context, this.node, result);
+        const wrong = differs && `configurations differ: ${differs}`;
         if (wrong || hasLostMemory(this.context, this.node, result)) {
             this.refused({status: "FAILED_PRECONDITION", text: wrong || "it has lost its memory since we first reached it, and all that was written there"});
             return false;
