@@ -77,6 +77,8 @@ def _varint(value: int) -> bytes:
         return bytes((value,))
     if value < 0x4000:
         return (value >> 7 << 8 | value & 0x7f | 0x80).to_bytes(2, "little")
+    if value < 0x200000:
+        return (value >> 14 << 16 | (value & 0x3f80) << 1 | value & 0x7f | 0x8080).to_bytes(3, "little")
     out = bytearray()
     while value > 0x7f:
         out.append(value & 0x7f | 0x80)
@@ -90,6 +92,10 @@ varint = functools.lru_cache(maxsize=4096)(_varint)  # lengths and addresses com
 
 def take_varint(data: Buffer, at: int, end: int) -> tuple[int, int]:
     """(number, position behind it); (0, -1) when the data ends within it. Raises Malformed for more than 64 bits."""
+    if at < end and data[at] < 0x80:
+        return data[at], at + 1
+    if at + 1 < end and data[at + 1] < 0x80:
+        return data[at] & 0x7f | data[at + 1] << 7, at + 2
     value = shift = 0
     for i in range(at, min(end, at + 10)):
         byte = data[i]

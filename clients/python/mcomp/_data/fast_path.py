@@ -48,13 +48,15 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
     epoch = epochs.get(conn.node, 0)
     frame: list[wire.Buffer]
     if write:
-        head, frame = wire.write_answer(number), [wire.write_request(number, left_ms, address, length, epoch), view]
+        frame = [wire.write_request(number, left_ms, address, length, epoch), view]
     else:
-        head, frame = wire.read_answer(number, length), [wire.read_request(number, left_ms, address, length, epoch)]
+        frame = [wire.read_request(number, left_ms, address, length, epoch)]
     try:
         sent = conn.sock.sendmsg(frame) if write else conn.sock.send(frame[0])
     except OSError:
         return RangeOp(engine, timeout, write, address, view, epochs).begin()  # which meets the same, and knows what it means
+    head = wire.write_answer(number) if write else wire.read_answer(number, length)  # after sending, this takes no time: the node is working
+    places = () if write else conn.places(head, view)
     count = 0
     waited: object = False
     if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.has_unsent):
@@ -69,7 +71,6 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
         if count == len(head) and engine.buffer.startswith(head):
             return _done(conn)
     elif waited:
-        places = conn.places(head, view)
         count = conn.into(*places)
         if count == len(head) + length and places[0] == head:
             return _done(conn)
@@ -113,14 +114,13 @@ def _find_session(engine: Engine, plan: Plan) -> sessions.Session | None:
     return session if session.state == sessions.OPEN and session.free and not session.is_doubtful() else None
 
 
-def _take_result(engine: Engine, plan: Plan, number: int, count: int) -> Op | None:
-    """So many bytes have come (none if not above 0). If they say that the transaction is committed, or which condition does not hold, it is done. Behind them,
-    the buffer holds what earlier answers left."""
+def _take_result(engine: Engine, plan: Plan, op: Op, number: int, head: bytes, count: int) -> Op | None:
+    """Parses the `count` bytes at the start of the engine's buffer. Returns `op` if they say that the transaction has committed, or which condition does not
+    hold. `head` is the expected start of the response, or empty for a step."""
     if count <= 0:
         return None
-    share, op = plan.shares[0], _Done(plan)
-    if plan.request == wire.EXECUTE:
-        head = wire.execute_answer(number, share.answer_length)
+    share = plan.shares[0]
+    if head:
         if engine.buffer.startswith(head, 0, count) and share.take_data(bytes(engine.buffer_view[len(head):count])):
             return op
     elif share.take_step(engine.buffer, count, number):
@@ -173,7 +173,8 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
     except OSError:
         session.state = sessions.OPEN
         return start(engine, timeout)
-    count = 0
+    done, count = _Done(plan), 0  # prepared while the node is working
+    head = wire.execute_answer(number, plan.shares[0].answer_length) if plan.request == wire.EXECUTE else b""
     if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < REPEAT_S else REPEAT_S)
@@ -183,7 +184,7 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
         check_fork(engine)
         if waited:
             count = conn.into(engine.buffer_view)
-    op = _take_result(engine, plan, number, count)
+    op = _take_result(engine, plan, done, number, head, count)
     if op is None:
         return _resume_run(session, start, begin, timeout, number, frame, sent, count)
     lane.sequence += 1
