@@ -4,6 +4,7 @@
 // Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight. Prints a JSON object: median latency in ns,
 // calls per second, and client CPU time per call in ns. Measures again for each line of standard input.
 import {createRequire} from "node:module";
+import {performance} from "node:perf_hooks";
 import {createInterface} from "node:readline";
 
 const [, , store, kind, calls, seconds] = process.argv, load = createRequire(`${process.env.MODULES}/`);
