@@ -159,6 +159,15 @@ static inline bool wire_compare_short_request(const uint8_t *body, size_t bytes,
     return id_bytes;
 }
 
+static inline void wire_same_value(const struct wire_key_request *key, const Mcomp__V1__Value *value)
+{
+    WIRE_SAME((int)value->value_case, (int)key->value_type);
+    if (key->value_type == WIRE_VALUE_INTEGER || key->value_type == WIRE_VALUE_REAL)
+        wire_same_bytes(key->value, key->value_bytes, &value->integer, sizeof value->integer);
+    else
+        wire_same_bytes(key->value, key->value_bytes, value->data.data, value->data.len);
+}
+
 /** A step says the same in both forms. */
 static inline void wire_same_step(const struct wire_key_request *key, const Mcomp__V1__Execute *execute)
 {
@@ -177,11 +186,34 @@ static inline void wire_same_step(const struct wire_key_request *key, const Mcom
         WIRE_SAME(step->dict_put->only_case == MCOMP__V1__DICT_PUT__ONLY__NOT_SET && !step->dict_put->want_before, true);
         WIRE_SAME(step->dict_put->expire_ms, key->expire_ms);
     }
-    WIRE_SAME((int)value->value_case, (int)key->value_type);
-    if (key->value_type == WIRE_VALUE_INTEGER || key->value_type == WIRE_VALUE_REAL)
-        wire_same_bytes(key->value, key->value_bytes, &value->integer, sizeof value->integer);
-    else
-        wire_same_bytes(key->value, key->value_bytes, value->data.data, value->data.len);
+    wire_same_value(key, value);
+}
+
+static inline void wire_same_job(const struct wire_job_request *job, const Mcomp__V1__Execute *execute)
+{
+    const Mcomp__V1__Step *step = execute->items->steps[0];
+    const struct wire_part *part = &job->common.part;
+    struct wire_job_request expected = {0};
+    wire_same_id(&job->common.lane, &(struct lane_id){execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence});
+    WIRE_SAME(execute->items->n_steps == 1 && execute->wait_ms == (uint32_t)job->wait_ms && (int)step->step_case == (int)job->kind, true);
+    WIRE_SAME(step->part->address == part->address && step->part->length == part->length && step->part->id == part->id, true);
+    if (job->kind == WIRE_JOB_PUT) {
+        wire_same_value(&job->common, step->job_put->value);
+        expected.after_ms = step->job_put->delay_ms;
+    } else if (job->kind == WIRE_JOB_TAKE) {
+        expected.after_ms = step->job_take->lease_ms;
+    } else if (job->kind == WIRE_JOB_KEEP) {
+        expected = (struct wire_job_request){.number = step->job_keep->number, .token = step->job_keep->token, .after_ms = step->job_keep->lease_ms};
+    } else if (job->kind == WIRE_JOB_DONE) {
+        expected = (struct wire_job_request){.number = step->job_done->number, .token = step->job_done->token};
+    } else {
+        const Mcomp__V1__JobRetry *retry = step->job_retry;
+        expected = (struct wire_job_request){.number = retry->number, .token = retry->token, .after_ms = retry->delay_ms, .refund_attempt = retry->unused};
+        WIRE_SAME(retry->error.len, 0);
+    }
+    bool is_lease = job->kind == WIRE_JOB_TAKE || job->kind == WIRE_JOB_KEEP; /* generated code truncates a lease, while the fast path declines it */
+    WIRE_SAME(is_lease ? (uint32_t)job->after_ms : job->after_ms, expected.after_ms);
+    WIRE_SAME(job->number == expected.number && job->token == expected.token && job->refund_attempt == expected.refund_attempt, true);
 }
 
 /** What wire_decode_key_request() finds in a body is what generated code finds there. slow NULL: that is no request. Returns whether it found something. */
@@ -208,6 +240,11 @@ static inline bool wire_compare_key(const uint8_t *body, size_t bytes, const str
             wire_same_bytes(key.key, key.key_bytes, same->data, same->len);
         if (!gets)
             wire_same_step(&key, full->execute_steps);
+    }
+    struct wire_job_request job;
+    if (wire_decode_job_request(copy, copy + bytes, &job)) {
+        WIRE_SAME(slow != NULL && slow->op == WIRE_OP_EXECUTE_STEPS && slow->txn == NULL && slow->region_epoch == 0 && slow->id == job.id, true);
+        wire_same_job(&job, slow->full->execute_steps);
     }
     free(copy);
     return found;

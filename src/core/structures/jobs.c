@@ -300,6 +300,11 @@ static void announce_job(const struct jobs_step_input *view, uint64_t due_us, st
     change->has_head = true;
 }
 
+static uint64_t hash_job(const struct jobs_step_input *view, const uint8_t key[JOBS_KEY_BYTES])
+{
+    return view->hash ? view->hash : dict_hash(view->dict, key, JOBS_KEY_BYTES);
+}
+
 static enum dict_status eval_put(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
@@ -316,7 +321,7 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
     memcpy(change->value, &header, sizeof header);
     if (step->value.bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->value + sizeof header, step->value.data, step->value.bytes);
-    const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
+    const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = hash_job(view, key), .if_absent = true,
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof header + step->value.bytes,
                                               change->value}};
     enum dict_status status = dict_eval_step(view->block, 0, &entry, view->now_us, &change->block, &result);
@@ -400,7 +405,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
     struct job job;
     bool is_cancel = step->kind == JOB_CANCEL;
     jobs_encode_key(step->number, key);
-    uint64_t hash = dict_hash(view->dict, key, sizeof key);
+    uint64_t hash = hash_job(view, key);
     enum dict_status status = get_job(view->block, hash, key, &job);
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? refuse_step(change, is_cancel ? DICT_ABSENT : DICT_JOB_LOST) : status;

@@ -66,6 +66,7 @@ struct jobs_step_input {
     uint64_t now_us;
     uint64_t started_us;   /* When the node started to serve the queue. */
     bool is_full;          /* No space can be freed in the block, so RETRY shortens its error text until it fits. */
+    uint64_t hash;         /* dict_hash() of the step's job, or 0 if the caller does not know it. */
     struct job_index *index; /* The block's index, built with the same started_us, or NULL. TAKE refills it if it has too few jobs. */
 };
 

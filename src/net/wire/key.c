@@ -162,6 +162,44 @@ bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wir
     return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = parse_part(at, end, &key->part)) && parse_key(at, end, TAG_BYTES_2, key) == end;
 }
 
+/** Parses the fields of a JobPut, JobTake, JobKeep, JobDone or JobRetry, and returns the position after them. */
+static ALWAYS_INLINE const uint8_t *parse_job_fields(const uint8_t *at, const uint8_t *end, struct wire_job_request *job)
+{
+    uint64_t refund_attempt = 0;
+    if (job->kind == WIRE_JOB_PUT && !(at = parse_value(at, end, TAG_BYTES_1, &job->common)))
+        return NULL;
+    if (job->kind == WIRE_JOB_PUT || job->kind == WIRE_JOB_TAKE)
+        return parse_optional_varint(at, end, TAG_VARINT_2, &job->after_ms);
+    if (!(at = parse_optional_varint(at, end, TAG_VARINT_1, &job->number)) || !(at = parse_optional_varint(at, end, TAG_VARINT_2, &job->token)))
+        return NULL;
+    if (job->kind != WIRE_JOB_DONE)
+        at = parse_optional_varint(at, end, TAG_VARINT_3, &job->after_ms);
+    if (at && job->kind == WIRE_JOB_RETRY)
+        at = parse_optional_varint(at, end, TAG_VARINT_4, &refund_attempt);
+    job->refund_attempt = refund_attempt != 0;
+    return at;
+}
+
+bool wire_decode_job_request(const uint8_t *body, const uint8_t *end, struct wire_job_request *job)
+{
+    const uint8_t *at = *body == TAG_ID ? word_varint(body + 1, &job->id) : NULL, *items_end;
+    if (!at || at >= end)
+        return false;
+    job->common.id_bytes = (uint32_t)(at - body);
+    job->number = job->token = job->after_ms = job->wait_ms = 0;
+    job->refund_attempt = false;
+    if ((*at == TAG_TIMEOUT && !(at = skip_varint(at + 1))) || at[0] != TAG_EXECUTE_STEPS_LOW || at[1] != TAG_EXECUTE_STEPS_HIGH ||
+        !(at = enter_last_field(at + 2, end)) || !(at = parse_lane(at, end, &job->common.lane)) || *at != TAG_BYTES_2 ||
+        !(at = enter_field(at + 1, end, &items_end)) || parse_optional_varint(items_end, end, TAG_VARINT_3, &job->wait_ms) != end || *at != TAG_BYTES_5 ||
+        !(at = enter_last_field(at + 1, items_end)) || !(at = parse_part(at, items_end, &job->common.part)))
+        return false;
+    unsigned field = *at >> 3;
+    if (field < WIRE_JOB_PUT || field > WIRE_JOB_RETRY || *at != WIRE_TAG_BYTES(field) || !(at = enter_last_field(at + 1, items_end)))
+        return false;
+    job->kind = (enum wire_job_step_kind)field;
+    return parse_job_fields(at, items_end, job) == items_end;
+}
+
 /* ---- responses ---- */
 
 /** Writes the fields `id` and `status`. */

@@ -5,6 +5,7 @@
 #define NET_WIRE_KEY_H
 
 #include "net/wire/dict.h"
+#include "net/wire/jobs.h"
 #include "net/wire/wire.h"
 
 /** A decoded fast-path request. Points into the frame. */
@@ -25,6 +26,20 @@ struct wire_key_request {
 /** Decodes a fast-path request. Returns false for other requests or encodings. WIRE_SHORT_REQUEST_BYTES past `end` must be readable.
  *  Numeric fields are not range-checked. */
 bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wire_key_request *key);
+
+/** A decoded Execute with one step on a job queue. Points into the frame. */
+struct wire_job_request {
+    struct wire_key_request common; /* only id_bytes, part, lane, and the value of a PUT are set */
+    enum wire_job_step_kind kind;   /* PUT, TAKE, KEEP, DONE, or RETRY without an error text */
+    bool refund_attempt;
+    uint64_t id;
+    uint64_t number, token;
+    uint64_t after_ms;              /* the delay or the lease */
+    uint64_t wait_ms;
+};
+
+/** Like wire_decode_key_request(), for a step on a job queue. */
+bool wire_decode_job_request(const uint8_t *body, const uint8_t *end, struct wire_job_request *job);
 
 /* The encoders below write a complete response frame. `id` points to the request's encoded id field, where 16 bytes must be readable. They
  * may overwrite up to 16 bytes past the end of the frame. */

@@ -14,6 +14,7 @@
 #include "server/conn/throttle.h"
 #include "server/conn/time_slices.h"
 #include "server/structures/dict_fast_path.h"
+#include "server/structures/job_fast_path.h"
 #include "storage/segment/changes/journaled.h"
 
 #define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* Larger frames are received into a dedicated buffer. */
@@ -95,6 +96,7 @@ static void save_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 struct decoded_batch {
     struct request request[DECODE_AHEAD];
     struct wire_key_request key[DECODE_AHEAD]; /* Valid for requests with `has_key`. */
+    struct wire_job_request job[DECODE_AHEAD]; /* Valid for requests with `has_job`. */
 };
 
 /** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
@@ -108,9 +110,13 @@ static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn
         return NULL;
     request->body = bytes + header;
     request->end = request->body + body;
-    request->has_key = wire_decode_key_request(request->body, request->end, key);
-    if (request->has_key) {
-        request->message.op = key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
+    bool follows_job = request > batch->request && request[-1].has_job; /* then it is probably a job too */
+    request->has_key = !follows_job && wire_decode_key_request(request->body, request->end, key);
+    request->has_job = !request->has_key && wire_decode_job_request(request->body, request->end, &batch->job[request - batch->request]);
+    if (follows_job && !request->has_job)
+        request->has_key = wire_decode_key_request(request->body, request->end, key);
+    if (request->has_key || request->has_job) {
+        request->message.op = request->has_key && key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
         return request->end;
     }
     request->is_valid = wire_request_decode(&request->message, request->body, body, &conn->io->arena);
@@ -126,7 +132,7 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
 {
     request->id_bytes = *bytes < count ? wire_decode_short_request(bytes, &request->message) : 0;
     request->is_valid = true;
-    request->has_key = false;
+    request->has_key = request->has_job = false;
     if (!request->id_bytes)
         return decode_general_frame(conn, bytes, count, limit, batch, request);
     request->body = bytes + 1;
@@ -233,10 +239,28 @@ static unsigned run_key_requests(struct conn *conn, const struct request *reques
     return done;
 }
 
+/** Executes the leading steps on a job queue that qualify for its fast path. Returns the number executed. */
+static __attribute__((noinline)) unsigned run_job_requests(struct conn *conn, const struct request *requests, const struct wire_job_request *jobs,
+                                                           unsigned count)
+{
+    struct io_thread *io = conn->io;
+    struct reply reply; /* the other fields of the reply are unused on this path */
+    if (conn->unusual || (conn->rights && rights_are_stale(conn->rights)) || time_slice_is_over(io))
+        return 0;
+    reply.caller = &conn->caller;
+    reply.at = io->out + io->out_used;
+    reply.limit = io->out + IO_OUT_BYTES;
+    unsigned done = job_fast_path_execute(&io->executor, requests, jobs, count, &reply);
+    time_slice_charge(io, (uint64_t)done * 2 * TIME_SLICE_KEY_BYTES); /* a step on a queue takes about twice as long as a put */
+    io->out_used = (size_t)(reply.at - io->out);
+    conn->has_sessions |= done > 0;
+    return done;
+}
+
 /** Fully decodes and executes a request of any kind. Returns false if it must be retried later. */
 static bool run_general_request(struct conn *conn, struct request *request)
 {
-    if (request->id_bytes || request->has_key)
+    if (request->id_bytes || request->has_key || request->has_job)
         request->is_valid = wire_request_decode(&request->message, request->body, (size_t)(request->end - request->body), &conn->io->arena);
     return conn_execute(conn, request, NULL);
 }
@@ -251,6 +275,8 @@ static ALWAYS_INLINE unsigned run_decoded_batch(struct conn *conn, struct decode
         unsigned executed = 0;
         if (!request->has_key) {
             executed = run_short_requests(conn, request, count - done);
+            if (!executed && request->has_job)
+                executed = run_job_requests(conn, request, &batch->job[done], count - done);
         } else if (!is_declined && declines < DECLINES_MAX) {
             executed = run_key_requests(conn, request, &batch->key[done], count - done);
             declines = executed ? 0 : declines + 1;

@@ -26,6 +26,7 @@ struct request {
     uint32_t id_bytes;           /* Nonzero if decoded by wire_decode_short_request(); `message` then lacks the ID and timeout. */
     bool is_valid;               /* The frame was decoded successfully. */
     bool has_key;                /* Decoded by wire_decode_key_request(); only `message.op` is set. */
+    bool has_job;                /* Decoded by wire_decode_job_request(); only `message.op` is set. */
 };
 
 /** The client that sent a request. Owned by its connection; a retained request has a copy. */

@@ -11,10 +11,7 @@
 #include "storage/segment/layout.h"
 #include "storage/segment/txn/stripe_version.h"
 
-#define DUE_BYTES 8u        /* Size of a block's due time. */
 #define DUES_READ_MAX 1024u /* Number of due times read at once. */
-/* Upper bound on what a step stores besides step_entry_bytes(): headers of the queue, the block and two entries, a job's metadata, links and a due time. */
-#define STORED_OVERHEAD_BYTES 160u
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
@@ -63,9 +60,9 @@ enum segment_outcome job_queue_reserve_number(const struct executor *executor, c
     return outcome;
 }
 
-/* ---- indexes ---- */
+/* ---- shared with the fast path ---- */
 
-/** The index of a queue's block. The write permits of the block's stripe protect it. Only this file keeps it up to date, so it is discarded after any other
+/** The index of a queue's block. The write permits of the block's stripe protect it. Only single steps keep it up to date, so it is discarded after any other
  *  write to the stripe, such as a transaction, a compaction or a restore. */
 struct job_block_cache {
     uint64_t version;    /* segment_stripe_version() of the block that the index describes. */
@@ -78,27 +75,63 @@ struct job_block_cache *job_queue_create_caches(uint64_t bytes)
     return calloc(bytes / DICT_BLOCK_BYTES + 1, sizeof(struct job_block_cache));
 }
 
-/** Returns the cache of the locked block at this segment offset, or NULL if it has none. */
-static struct job_block_cache *load_cache(const struct node *node, uint64_t offset, uint64_t started_us)
+struct job_block_cache *job_queue_load_cache(const struct node *node, const struct structure_ref *structure, uint32_t block, struct jobs_step_input *view)
 {
+    uint64_t offset = structure->offset + dict_block_offset(view->dict, block);
+    view->index = NULL;
     if (!node->job_caches || offset % DICT_BLOCK_BYTES != 0) /* A damaged header can make a block span two stripes. */
         return NULL;
     struct job_block_cache *cache = &node->job_caches[offset / DICT_BLOCK_BYTES];
     uint64_t version = segment_stripe_version(node->segment, offset);
-    if (cache->version != version || cache->started_us != started_us)
+    if (cache->version != version || cache->started_us != view->started_us)
         job_index_invalidate(&cache->index);
     cache->version = version;
-    cache->started_us = started_us;
+    cache->started_us = view->started_us;
+    view->index = &cache->index;
     return cache;
 }
 
-/** Applies a change to the cache, which may be NULL. The step must then return STEP_DONE. */
-static void update_cache(struct job_block_cache *cache, const struct jobs_change *change)
+void job_queue_update_cache(struct job_block_cache *cache, const struct jobs_change *change)
 {
     if (!cache || change->block.store_count == 0)
         return;
     jobs_update_index(&cache->index, change);
     cache->version++;
+}
+
+uint32_t job_queue_list_stores(const struct structure_ref *structure, uint32_t block, const struct jobs_step_input *view, const struct jobs_change *change,
+                               struct step_store stores[STEP_STORES_MAX])
+{
+    uint64_t block_offset = structure->offset + dict_block_offset(view->dict, block);
+    uint32_t count = 0;
+    for (const struct dict_block_write *one = change->block.store; one < change->block.store + change->block.store_count; one++)
+        stores[count++] = (struct step_store){block_offset + one->at, one->bytes, one->data};
+    for (const struct dict_block_write *one = change->details; one < change->details + change->details_count; one++)
+        stores[count++] = (struct step_store){block_offset + one->at, one->bytes, one->data};
+    if (change->due_us != view->due_us)
+        stores[count++] = (struct step_store){structure->offset + dict_due_offset(view->dict, block), JOB_DUE_BYTES, &change->due_us};
+    if (change->has_head)
+        stores[count++] = (struct step_store){job_queue_header_offset(structure), sizeof change->head, &change->head};
+    return count;
+}
+/* A step that stores an error text has one more write to the block than a put, but does not write the queue's header. */
+_Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
+
+void job_queue_compare_blocks(struct earliest_blocks *found, const uint8_t *words, uint32_t first, uint32_t count)
+{
+    uint64_t earliest = found->due_us - 1, second = found->others_due_us - 1; /* Subtracting 1 makes blocks without a job come last. */
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t due = le64_get(words + (size_t)i * JOB_DUE_BYTES) - 1;
+        if (__builtin_expect(due >= second, 1))
+            continue;
+        second = due < earliest ? earliest : due;
+        if (due < earliest) {
+            earliest = due;
+            found->block = first + i;
+        }
+    }
+    found->due_us = earliest + 1;
+    found->others_due_us = second + 1;
 }
 
 /* ---- one step ---- */
@@ -143,36 +176,21 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     memcpy(&view->head, region + JOBS_HEADER_AT, sizeof view->head);
     view->due_us = le64_get(region + dict_due_offset(&lookup->dict, lookup->block));
     view->now_us = lookup->now_us;
+    view->hash = is_take(context) ? 0 : lookup->hash;
     view->started_us = job_queue_started_us(lookup->executor->node, &context->step->time);
     view->is_full = lookup->is_out_of_space;
-    context->cache = load_cache(lookup->executor->node, (uint64_t)(view->block - bytes), view->started_us);
-    view->index = context->cache ? &context->cache->index : NULL;
+    context->cache = job_queue_load_cache(lookup->executor->node, lookup->structure, lookup->block, view);
     /* A concurrent put may have used this job number. */
     lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
 }
 
 /** Hands the change to the segment. The step must then return STEP_DONE. */
-static void add_stores(const struct job_context *context, const uint8_t *bytes, const struct jobs_step_input *view, struct segment_step *step)
+static void add_stores(const struct job_context *context, const struct jobs_step_input *view, struct segment_step *step)
 {
-    const uint8_t *block = view->block;
-    const struct jobs_change *change = &context->change;
-    const struct dict_lookup *lookup = &context->lookup;
-    for (uint32_t i = 0; i < change->block.store_count; i++) {
-        const struct dict_block_write *one = &change->block.store[i];
-        step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
-    }
-    for (const struct dict_block_write *one = change->details; one < change->details + change->details_count; one++)
-        step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
-    if (change->due_us != view->due_us)
-        step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
-                                                               &change->due_us};
-    if (change->has_head)
-        step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->structure), sizeof change->head, &change->head};
-    update_cache(context->cache, change);
+    step->store_count = job_queue_list_stores(context->lookup.structure, context->lookup.block, view, &context->change, step->store);
+    job_queue_update_cache(context->cache, &context->change);
 }
-/* A step that stores an error text has one more write to the block than a put, but does not write the queue's header. */
-_Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
 static bool record_long_values(struct job_context *context)
@@ -190,7 +208,7 @@ static uint32_t size_answer(const struct job_context *context, uint32_t value_by
     uint32_t bytes = job_take_answer_bytes(value_bytes);
     return is_take(context) && bytes < context->txn->answer_bytes ? bytes : context->txn->answer_bytes;
 }
-_Static_assert(JOB_TAKE_ANSWER_BYTES_MIN == LAYOUT_INLINE_BYTES, "the answer of a short job needs no space outside its lane");
+_Static_assert(JOB_TAKE_INLINE_BYTES == LAYOUT_INLINE_BYTES, "the answer of a short job needs no space outside its lane");
 
 /** Returns true if the reserved answer has the right size for the job that is being taken. Otherwise requests another attempt with that size. */
 static bool has_reserved_answer(struct job_context *context)
@@ -223,7 +241,7 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     if (is_take(context) && !has_reserved_answer(context))
         return STEP_NOTHING;
-    add_stores(context, bytes, &view, step);
+    add_stores(context, &view, step);
     context->step->encode(context->step, NULL, &context->change.job);
     return STEP_DONE;
 }
@@ -241,7 +259,7 @@ static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
-    add_stores(context, bytes, &view, step);
+    add_stores(context, &view, step);
     return STEP_DONE;
 }
 
@@ -256,14 +274,14 @@ static struct segment_step build_segment_step(struct job_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     uint64_t offset = lookup->structure->offset;
-    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = lookup->entry_bytes + STORED_OVERHEAD_BYTES,
+    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = lookup->entry_bytes + JOB_STORED_OVERHEAD_BYTES,
                                 .arg = context};
     if (is_take(context) && context->due_us == 0) {
         step.run = run_without_job;
         return step;
     }
     step.run = run_step;
-    step.span[step.span_count++] = (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES, true};
+    step.span[step.span_count++] = (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), JOB_DUE_BYTES, true};
     if (is_take(context))
         step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
     else
@@ -278,31 +296,24 @@ static enum segment_outcome find_earliest(struct job_context *context)
 {
     struct dict_lookup *lookup = &context->lookup;
     const struct executor *executor = lookup->executor;
-    uint8_t words[DUES_READ_MAX * DUE_BYTES];
+    uint8_t words[DUES_READ_MAX * JOB_DUE_BYTES];
     struct job_wakeup *wakeup = &context->txn->wakeup;
     struct structure_time *time = &context->step->time;
     wakeup->page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(lookup->structure));
     enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, lookup->structure, time);
-    uint64_t earliest = UINT64_MAX, second = UINT64_MAX; /* Due times minus 1, so that blocks without a job come last. */
+    struct earliest_blocks found = {0};
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
         count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
-        outcome = segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first), count * DUE_BYTES, words,
+        outcome = segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first), count * JOB_DUE_BYTES, words,
                                executor->may_sleep);
-        for (uint32_t i = 0; outcome == SEGMENT_DONE && i < count; i++) {
-            uint64_t due = le64_get(words + i * DUE_BYTES) - 1;
-            if (__builtin_expect(due >= second, 1))
-                continue;
-            second = due < earliest ? earliest : due;
-            if (due < earliest) {
-                earliest = due;
-                lookup->block = first + i;
-            }
-        }
+        if (outcome == SEGMENT_DONE)
+            job_queue_compare_blocks(&found, words, first, count);
     }
-    context->due_us = earliest + 1;
-    context->others_due_us = second + 1;
+    lookup->block = found.block;
+    context->due_us = found.due_us;
+    context->others_due_us = found.others_due_us;
     wakeup->due_us = context->due_us;
     if (context->due_us > time->now_us)
         context->due_us = 0; /* No job is due yet. */
@@ -351,7 +362,7 @@ static enum segment_outcome read_exact_due_time(const struct executor *executor,
 
 enum segment_outcome job_queue_peek(const struct executor *executor, const struct structure_ref *structure, struct job_wakeup *wakeup, struct err *err)
 {
-    uint8_t words[DUES_READ_MAX * DUE_BYTES], copy[DICT_BLOCK_BYTES];
+    uint8_t words[DUES_READ_MAX * JOB_DUE_BYTES], copy[DICT_BLOCK_BYTES];
     struct structure_time time = {0};
     struct dict dict = {0};
     uint32_t blocks_read = 0;
@@ -363,8 +374,9 @@ enum segment_outcome job_queue_peek(const struct executor *executor, const struc
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && !job_wakeup_is_due(wakeup); block++) {
         uint32_t count = dict.used - block < DUES_READ_MAX ? dict.used - block : DUES_READ_MAX;
         if (block % DUES_READ_MAX == 0)
-            outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block), count * DUE_BYTES, words, executor->may_sleep);
-        uint64_t due_us = outcome == SEGMENT_DONE ? le64_get(words + block % DUES_READ_MAX * DUE_BYTES) : 0;
+            outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block), count * JOB_DUE_BYTES, words,
+                                   executor->may_sleep);
+        uint64_t due_us = outcome == SEGMENT_DONE ? le64_get(words + block % DUES_READ_MAX * JOB_DUE_BYTES) : 0;
         if (due_us != 0 && due_us <= time.now_us && ++blocks_read > STEP_INLINE_ATTEMPTS && !executor->may_sleep)
             return SEGMENT_BUSY;
         if (due_us != 0 && due_us <= time.now_us)

@@ -8,11 +8,13 @@
 /** Allocates node.job_caches for a segment of `bytes` bytes; the caller frees it. Only the blocks of queues use memory. Returns NULL if out of memory. */
 struct job_block_cache *job_queue_create_caches(uint64_t bytes);
 
-/** Returns the size of the answer that is recorded for a take of a job with so many bytes. The minimum is what fits into a lane. */
-#define JOB_TAKE_ANSWER_BYTES_MIN 216u
+#define JOB_TAKE_RECORD_BYTES_MIN (STEP_RESULT_BYTES + 8) /* A take's recorded answer is longer than that of a put, so they are not confused. */
+#define JOB_TAKE_INLINE_BYTES 216u                        /* The longest answer that fits into a lane. */
+
+/** Returns the size of the answer that job_queue_execute() records for a take of a job with so many bytes. */
 static inline uint32_t job_take_answer_bytes(uint32_t value_bytes)
 {
-    return STEP_RESULT_BYTES + value_bytes > JOB_TAKE_ANSWER_BYTES_MIN ? STEP_RESULT_BYTES + value_bytes : JOB_TAKE_ANSWER_BYTES_MIN;
+    return STEP_RESULT_BYTES + value_bytes > JOB_TAKE_INLINE_BYTES ? STEP_RESULT_BYTES + value_bytes : JOB_TAKE_INLINE_BYTES;
 }
 
 /** Executes a transaction that is one step without a key on a job queue, freeing space if necessary. Call execute_with_long_values() instead if long values
@@ -40,5 +42,31 @@ static inline uint64_t job_queue_header_offset(const struct structure_ref *struc
 
 /** Returns when this server began to serve queues, by the clock that `time` was read from. For jobs_due_us(). Any thread. */
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time);
+
+/* ---- shared with the fast path ---- */
+
+#define JOB_DUE_BYTES 8u /* Size of a block's due time. */
+/* Upper bound on what a step stores besides step_entry_bytes(): headers of the queue, the block and two entries, a job's metadata, links and a due time. */
+#define JOB_STORED_OVERHEAD_BYTES 160u
+
+/** Result of comparing the due times of blocks. Start with all zeros. */
+struct earliest_blocks {
+    uint32_t block;         /* The block with the earliest due time. */
+    uint64_t due_us;        /* Its due time, or 0 if no block has a job. */
+    uint64_t others_due_us; /* The earliest due time of the other blocks, or 0. */
+};
+
+/** Updates *found with the due times of `count` blocks from number `first` on, which are at `words`. */
+void job_queue_compare_blocks(struct earliest_blocks *found, const uint8_t *words, uint32_t first, uint32_t count);
+
+/** Sets view->index for a block whose stripe is locked for writing. Returns the cache that holds the index, or NULL if the block has none. */
+struct job_block_cache *job_queue_load_cache(const struct node *node, const struct structure_ref *structure, uint32_t block, struct jobs_step_input *view);
+
+/** Applies a change to the cache, which may be NULL. Call it only if the change is stored before the stripe is unlocked. */
+void job_queue_update_cache(struct job_block_cache *cache, const struct jobs_change *change);
+
+/** Converts a change of a block into stores, which point into the change. Returns their number. */
+uint32_t job_queue_list_stores(const struct structure_ref *structure, uint32_t block, const struct jobs_step_input *view, const struct jobs_change *change,
+                               struct step_store stores[STEP_STORES_MAX]);
 
 #endif

@@ -199,7 +199,7 @@ static bool add_answer(const struct executor *executor, const struct wire_reques
     if (!txn->result.fresh)
         answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
     bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES; /* Long values enlarge the recorded answer. */
-    uint64_t min_bytes = txn->steps->job.kind == JOB_TAKE ? JOB_TAKE_ANSWER_BYTES_MIN : txn->answer_bytes;
+    uint64_t min_bytes = txn->steps->job.kind == JOB_TAKE ? JOB_TAKE_RECORD_BYTES_MIN : txn->answer_bytes;
     if (!answer || bytes < min_bytes || (bytes > txn->answer_bytes && !may_be_longer))
         return false;
     result->answer = (ProtobufCBinaryData){read, (uint8_t *)answer};

@@ -152,6 +152,15 @@ class NameTable(NameTableCase):
         put["items"]["steps"][0]["part"] = {**part, "id": part["id"] ^ 1}  # the handle of a structure that was there before
         self.assertEqual(settled(self.shop, "execute_steps", **put)["status"], "NOT_FOUND")
 
+    def test_steps_with_an_id_need_the_right_to_write_the_queue(self):
+        """Such steps take the fast path, which checks rights itself."""
+        _, part = self.create_structure("bank", "jobs/bank:orders", jobs={})
+        items = {"steps": [{"part": part, "job_put": {"value": {"integer": 1}}}]}
+        for connection, expected in ((self.bank, "OK"), (self.connect("auditor"), "PERMISSION_DENIED"), (self.shop, "NOT_FOUND")):
+            session = txn.Session(connection)
+            for sequence in (1, 2):
+                self.assertEqual(settled(connection, "execute_steps", id=session.id(sequence), items=items)["status"], expected)
+
     def test_after_a_drop_a_repeated_step_gets_its_result_and_an_old_epoch_is_aborted(self):
         region, part = self.create_structure("shop", "dict/shop:counts")
         epoch = self.ok(self.root, "new_region_epoch")["new_region_epoch"]["region_epoch"]

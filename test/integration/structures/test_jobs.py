@@ -3,10 +3,11 @@
 """Job queues at the protocol level: every step, refusals, the order of waiting workers, and server kills."""
 from __future__ import annotations
 
+import random
 import time
 from typing import Any
 
-from lib import case, txn
+from lib import case, txn, wire
 from lib.job_queues import COMMITTED, FAILED, FULL, HOUR_MS, JOB_LOST, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
 from lib.waiting import wait_until
 
@@ -132,6 +133,57 @@ class Steps(JobQueueTestCase):
         for _ in range(count):
             self.commit("job_done", **self.job_ref(self.take()))
         self.put("there is room again")
+
+
+class FastPath(JobQueueTestCase):
+    """Only steps with a transaction id take the fast path."""
+
+    def setUp(self) -> None:
+        self.open(attempts=100, length=4 * MIB, segment_size=16 * MIB)
+        self.session, self.sequence = txn.Session(self.connection), 0
+
+    def pipeline(self, steps: list[tuple[str, dict[str, Any]]], with_ids: bool = True) -> list[dict[str, Any]]:
+        """Sends up to 16 steps at once, and returns their responses in order."""
+        self.sequence += 1
+        requests = [self.request(kind, self.session.id(self.sequence, lane=lane) if with_ids else None, **fields) for lane, (kind, fields) in enumerate(steps)]
+        self.connection.raw(b"".join(wire.request("execute_steps", 1000 + i, **fields) for i, fields in enumerate(requests)))
+        return sorted((self.connection.receive() for _ in steps), key=lambda response: response["id"])
+
+    def test_both_paths_keep_one_order(self) -> None:
+        rng = random.Random(1)
+        waiting: list[tuple[int, bytes]] = []
+        taken: list[dict[str, Any]] = []
+        for round_number in range(300):
+            with_ids, count = rng.random() < 0.8, rng.randint(1, 16)
+            action = rng.choice(["put", "put", "take", "done"] if round_number < 150 else ["put", "take", "take", "done", "done", "retry"])
+            if action == "put":
+                values = [rng.randbytes(rng.choice([1, 100, 200, 1000])) for _ in range(count)]
+                results = [self.result(response) for response in self.pipeline([("job_put", {"value": {"data": data}}) for data in values], with_ids)]
+                waiting += sorted((result["steps"][0]["number"], data) for result, data in zip(results, values))
+            elif action == "take":
+                results = [self.result(response) for response in self.pipeline(count * [("job_take", {"lease_ms": HOUR_MS})], with_ids)]
+                jobs = [result["steps"][0]["jobs"][0] for result in results if result["outcome"] == COMMITTED]
+                self.assertCountEqual([(job["number"], job["value"]["data"]) for job in jobs], waiting[:count])
+                waiting, taken = waiting[count:], taken + jobs
+            elif action == "retry" and taken:
+                job = taken.pop()
+                self.assertEqual(self.result(self.pipeline([("job_retry", self.job_ref(job))], with_ids)[0])["outcome"], COMMITTED)
+                waiting.append((job["number"], job["value"]["data"]))
+            else:
+                jobs, taken = taken[:count], taken[count:]
+                for kind, refusal in (("job_keep", 0), ("job_done", 0), ("job_done", JOB_LOST)):
+                    lease = {"lease_ms": HOUR_MS} if kind == "job_keep" else {}
+                    for response in self.pipeline([(kind, {**self.job_ref(job), **lease}) for job in jobs], with_ids):
+                        self.assertEqual(self.result(response)["refusal"], refusal)
+        self.assertEqual(self.counts(), (len(waiting), 0, len(taken), 0))
+
+    def test_bad_step_fails_alone(self) -> None:
+        put = ("job_put", {"value": {"data": b"x"}})
+        for bad in (("job_take", {"lease_ms": 1}), ("job_put", {}), ("job_put", {**put[1], "wait_ms": 1}), ("job_take", {"wait_ms": 60001})):
+            self.assertEqual([response["status"] for response in self.pipeline([put, put, bad, put])], ["OK", "OK", "INVALID_ARGUMENT", "OK"])
+        self.assertEqual(self.counts(), (12, 0, 0, 0))
+        self.part = {**self.part, "id": self.part["id"] ^ 1}
+        self.assertEqual(self.pipeline([put])[0]["status"], "NOT_FOUND")
 
 
 class Waiting(JobQueueTestCase):

@@ -16,6 +16,23 @@
 static const uint64_t numbers[] = {0, 1, 127, 128, UINT64_C(1700000000000000), UINT64_MAX};
 static const struct wire_part part = {.address = 1u << 20, .length = 1u << 21, .id = 9};
 static uint8_t data[20000];
+static bool has_fast_path; /* wire_decode_job_request() accepted the last request */
+
+/** Checks that the server's decoders agree on a request, and on all that differ from it in one bit or are cut off. */
+static void compare_decoders(uint8_t *body, size_t bytes)
+{
+    struct arena arena;
+    arena_init(&arena);
+    wire_compare_request(body, bytes, &arena);
+    for (size_t bit = 0; bytes < 100 && bit < 8 * bytes; bit++) {
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        wire_compare_request(body, bytes, &arena);
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        wire_compare_request(body, bit / 8, &arena);
+        arena_reset(&arena);
+    }
+    arena_close(&arena);
+}
 
 /** Encodes a request, and checks that the server's decoder and the generated one agree. Returns the step, which is valid until the next call. */
 static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms)
@@ -23,16 +40,14 @@ static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms
     static const struct lane_id lane = {.session = 300, .lane = 2, .generation = 5, .sequence = 1u << 20};
     static uint8_t message[FRAME_BYTES], frame[FRAME_BYTES];
     static Mcomp__V1__Request *request;
-    struct arena arena;
     size_t header;
     uint64_t body;
     size_t bytes = (size_t)(wire_job_step_put(message, &part, &step) - message);
     assert_true(bytes <= wire_job_step_max_bytes(&step));
     const uint8_t *end = wire_put_step(frame, 7, 1000, &lane, message, bytes, wait_ms);
     assert_int_equal(wire_frame_peek(frame, (size_t)(end - frame), FRAME_BYTES, &header, &body), WIRE_FRAME_WHOLE);
-    arena_init(&arena);
-    wire_compare_request(frame + header, body, &arena);
-    arena_close(&arena);
+    compare_decoders(frame + header, body);
+    has_fast_path = wire_decode_job_request(frame + header, end, &(struct wire_job_request){0});
     mcomp__v1__request__free_unpacked(request, NULL);
     request = mcomp__v1__request__unpack(NULL, body, frame + header);
     assert_non_null(request);
@@ -57,6 +72,7 @@ static void puts_match(void **state)
         const Mcomp__V1__JobPut *put = encode((struct wire_job_step){.kind = WIRE_JOB_PUT, .value = value, .delay_ms = number}, 0)->job_put;
         assert_true(put->delay_ms == number && put->value->value_case == MCOMP__V1__VALUE__VALUE_JSON);
         assert_data(put->value->json, bytes);
+        assert_true(has_fast_path || bytes > 4000 || number == UINT64_MAX);
         const struct wire_job_step keyed = {.kind = WIRE_JOB_PUT_UNIQUE, .value = value, .text = data, .text_bytes = 1 + bytes % 256, .delay_ms = 3,
                                             .period_ms = number};
         const Mcomp__V1__JobPutUnique *unique = encode(keyed, 0)->job_put_unique;
@@ -73,10 +89,12 @@ static void other_steps_match(void **state)
         uint64_t number = numbers[i], token = numbers[(i + 2) % COUNT(numbers)];
         uint32_t ms = (uint32_t)number;
         assert_int_equal(encode((struct wire_job_step){.kind = WIRE_JOB_TAKE, .lease_ms = ms}, (uint32_t)token)->job_take->lease_ms, ms);
+        assert_true(has_fast_path);
         const Mcomp__V1__JobKeep *keep = encode((struct wire_job_step){.kind = WIRE_JOB_KEEP, .number = number, .token = token, .lease_ms = ms}, 0)->job_keep;
         assert_true(keep->number == number && keep->token == token && keep->lease_ms == ms);
         const Mcomp__V1__JobDone *done = encode((struct wire_job_step){.kind = WIRE_JOB_DONE, .number = number, .token = token}, 0)->job_done;
         assert_true(done->number == number && done->token == token);
+        assert_int_equal(has_fast_path, number != UINT64_MAX && token != UINT64_MAX);
         const struct wire_job_step failure = {.kind = WIRE_JOB_RETRY, .number = number, .token = token, .delay_ms = i, .refund_attempt = i % 2, .text = data,
                                               .text_bytes = 200 * i};
         const Mcomp__V1__JobRetry *retry = encode(failure, 0)->job_retry;

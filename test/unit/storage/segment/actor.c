@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "storage/segment/txn/fast_step.h"
+#include "storage/segment/txn/multi_stripe_step.h"
 #include "txn.h"
 
 #define LONG_BYTES (UINT64_C(150) << 10) /* the lane record is too long for the units, so it goes to the overflow area */
@@ -93,6 +94,24 @@ static void do_fast_step(struct actor *actor)
     segment_session_unlock(actor->segment, actor->id.session);
 }
 
+/* Stores to two ranges, which may span stripes. The reply may be too long for the lane. */
+static void do_multi_stripe_step(struct actor *actor)
+{
+    const uint64_t half = FIXTURE_BYTES / 2;
+    struct step_store stores[2];
+    struct multi_stripe_step step;
+    for (uint32_t i = 0; i < 2; i++)
+        stores[i] = (struct step_store){i * half + actor_random(actor, half - 2000), 1 + actor_random(actor, 2000), actor_data + actor_random(actor, 1000)};
+    segment_session_lock(actor->segment, actor->id.session);
+    if (fast_step_is_new(actor->segment, &actor->id) && multi_stripe_begin(&step, actor->segment, actor->writer)) {
+        if (multi_stripe_lock(&step, stores[1].offset, stores[1].length) && multi_stripe_lock(&step, stores[0].offset, stores[0].length) &&
+            multi_stripe_commit(&step, &actor->id, stores, 2, actor_data + actor_random(actor, 1000), 1 + (uint32_t)actor_random(actor, 600)))
+            actor->id.sequence++;
+        multi_stripe_end(&step);
+    }
+    segment_session_unlock(actor->segment, actor->id.session);
+}
+
 void actor_decide(struct actor *actor)
 {
     txn_decide(actor->segment, actor->writer, &actor->id, actor_random(actor, 3) > 0);
@@ -132,6 +151,8 @@ void *actor_main(void *arg)
             start_transaction(actor);
         else if (!actor->prepared && what == 41)
             change_session(actor);
+        else if (!actor->prepared && what >= 72 && what < 80)
+            do_multi_stripe_step(actor);
         else if (!actor->prepared && what >= 80)
             do_fast_step(actor);
         else

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "storage/segment/txn/fast_step.h"
+#include "storage/segment/txn/multi_stripe_step.h"
 #include "stepper.h"
 #include "txn.h"
 
@@ -84,6 +85,16 @@ static void execute_shortly(struct segment *segment)
     fast_step_end(&change);
 }
 
+/** Has the same effect as execute(). */
+static void execute_on_stripes(struct segment *segment)
+{
+    const struct step_store stores[] = {{PLACE, 100, after + PLACE}, {3000, 13, after + 3000}, {PLACE + 200, 8, after + PLACE + 200}};
+    struct multi_stripe_step step;
+    MC_ASSERT(multi_stripe_begin(&step, segment, 1) && multi_stripe_lock(&step, PLACE + 200, 8) && multi_stripe_lock(&step, 3000, 13));
+    MC_ASSERT(multi_stripe_commit(&step, &id, stores, 3, expected_answer, ANSWER_BYTES));
+    multi_stripe_end(&step);
+}
+
 static void prepare(struct segment *segment)
 {
     struct lane_view view;
@@ -110,6 +121,7 @@ static void abort_unseen(struct segment *segment)
 static const struct story stories[] = {
     {"execute", nothing, execute, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
     {"execute on the fast path", nothing, execute_shortly, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
+    {"execute on the fast path for several stripes", nothing, execute_on_stripes, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
     {"execute without writes", nothing, execute_reads, {FORMER, BEGUN, {.state = LANE_COMMITTED}}, 6},
     {"execute with a failing compare", nothing, execute_in_vain, {FORMER, BEGUN, {.state = LANE_ABORTED, .reason = LANE_COMPARE}}, 4},
     {"prepare", nothing, prepare, {FORMER, BEGUN, {.state = LANE_PREPARED}}, 20},
