@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/dict.h"
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "core/structures/dict_block.h"
 #include "core/structures/dict_long.h"
@@ -264,8 +265,8 @@ static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_hea
     entry->value = (struct dict_value){entry_type(header), header->value_bytes, key + header->key_bytes};
 }
 
-__attribute__((flatten)) enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes,
-                                                   uint64_t now_ms, struct dict_entry *entry)
+HOT_PATH enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
+                                   struct dict_entry *entry)
 {
     struct block_header header;
     struct search_result found;
@@ -304,15 +305,17 @@ uint32_t dict_prefetch_entry(const uint8_t *block, uint64_t hash)
     return offset;
 }
 
-void dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset)
+uint32_t dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset)
 {
     if (entry_offset == 0)
-        return;
-    uint32_t next = load_link(block, entry_offset) * UNIT, bytes = load_link(block, entry_offset + (uint32_t)offsetof(struct entry_header, units)) * UNIT;
+        return 0;
+    uint32_t next = load_link(block, entry_offset) % UNITS_END * UNIT;
+    uint32_t bytes = load_link(block, entry_offset + (uint32_t)offsetof(struct entry_header, units)) * UNIT;
     for (uint32_t at = PREFETCHED_LINES * CACHE_LINE_BYTES; at < bytes && at < PREFETCHED_BYTES_MAX; at += CACHE_LINE_BYTES)
         __builtin_prefetch(block + entry_offset + at);
     for (uint32_t line = 0; line < PREFETCHED_LINES; line++)
         __builtin_prefetch(block + next + line * CACHE_LINE_BYTES);
+    return next;
 }
 
 enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg)
@@ -517,8 +520,9 @@ static enum dict_status eval_add(struct eval_context *eval)
     }
     le64_put(eval->change->sum, sum);
     eval->result->has_value = true;
-    eval->result->value = (struct dict_value){delta->type, sizeof sum, eval->change->sum};
-    return store_value(eval, &eval->result->value, entry.expiry_ms);
+    const struct dict_value value = {delta->type, sizeof sum, eval->change->sum};
+    eval->result->value = value;
+    return store_value(eval, &value, entry.expiry_ms);
 }
 
 static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context *eval)
@@ -579,9 +583,15 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
     return DICT_DONE;
 }
 
-/** Evaluates a step on a block whose current header is at `header`. */
-static inline enum dict_status eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                         struct dict_step_result *result, const uint8_t *header)
+static enum dict_status eval_plain(struct eval_context *eval)
+{
+    const struct dict_step *step = eval->step;
+    return step->kind == DICT_PUT ? store_value(eval, &step->value, expiry_after(eval, step->expire_ms)) : eval_add(eval);
+}
+
+/** Evaluates a step on a block whose current header is at `header`. `is_plain` must be a constant. */
+static ALWAYS_INLINE enum dict_status eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                                struct dict_change *change, struct dict_step_result *result, const uint8_t *header, bool is_plain)
 {
     struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .result = result};
     change->store_count = 0;
@@ -594,7 +604,7 @@ static inline enum dict_status eval_step(const uint8_t *block, uint32_t generati
     if (eval.is_cleared && !step->is_piece)
         eval.found = (struct search_result){0};
     result->found = eval.found.live;
-    enum dict_status status = eval_by_kind(&eval);
+    enum dict_status status = is_plain ? eval_plain(&eval) : eval_by_kind(&eval);
     bool was_long = eval.found.at && entry_is_long(&eval.found.entry);
     if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
         result->released = entry_long_ref(block, eval.found.at, &eval.found.entry);
@@ -603,19 +613,16 @@ static inline enum dict_status eval_step(const uint8_t *block, uint32_t generati
     return status;
 }
 
-__attribute__((flatten)) enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
-                                                         struct dict_change *change, struct dict_step_result *result)
+HOT_PATH enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+                                         struct dict_step_result *result)
 {
-    return eval_step(block, generation, step, now_us, change, result, block);
+    return eval_step(block, generation, step, now_us, change, result, block, false);
 }
 
-/* The compiler drops the code for all options that are constant here. */
-__attribute__((flatten)) enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
-                                                               struct dict_change *change, struct dict_step_result *result)
+HOT_PATH enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                               struct dict_change *change, struct dict_step_result *result)
 {
-    const struct dict_step plain = {.kind = step->kind == DICT_PUT ? DICT_PUT : DICT_ADD, .key = step->key, .key_bytes = step->key_bytes, .hash = step->hash,
-                                    .value = step->value, .expire_ms = step->expire_ms};
-    return eval_step(block, generation, &plain, now_us, change, result, block);
+    return eval_step(block, generation, step, now_us, change, result, block, true);
 }
 
 enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first, const struct dict_step *step, uint64_t now_us,
@@ -623,7 +630,7 @@ enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_c
 {
     struct dict_step_result result;
     bool has_header = first->store_count > 0 && first->store[0].at == 0;
-    return eval_step(block, 0, step, now_us, change, &result, has_header ? (const uint8_t *)first->block_header : block);
+    return eval_step(block, 0, step, now_us, change, &result, has_header ? (const uint8_t *)first->block_header : block, false);
 }
 
 /* ---- the entry that owns a long value ---- */

@@ -268,11 +268,11 @@ static inline bool dict_entry_has_prefix(const struct dict_entry *entry, const u
 MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
                                      struct dict_entry *entry);
 
-/** The stages of prefetching a key. Each reads what the one before has prefetched: the chain's head; the start of its first entry, whose offset in the block
- *  is returned; and the remainder of that entry, with the start of the next. The block may change concurrently. */
+/** The stages of prefetching a key. Each reads what the one before has prefetched: the chain's head; the start of its first entry; and the remainder of that
+ *  entry, with the start of the second. They return the offset of that first or second entry in the block, or 0. The block may change concurrently. */
 void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
 uint32_t dict_prefetch_entry(const uint8_t *block, uint64_t hash);
-void dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset);
+uint32_t dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset);
 
 /** Callback for dict_for_each(), called for each unexpired entry of a block with the hash of its key. */
 typedef void dict_entry_visitor(void *arg, uint64_t hash, const struct dict_entry *entry);
@@ -382,7 +382,7 @@ struct dict_change {
 MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
                                            struct dict_change *change, struct dict_step_result *result);
 
-/** Like dict_eval_step(), but faster, for a PUT or ADD without conditions. It reads only the step's kind, key, hash, value and expire_ms. */
+/** Like dict_eval_step(), but faster, for a PUT or ADD that sets no fields besides its key, hash, value and expire_ms. */
 MUST_CHECK enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
                                                  struct dict_change *change, struct dict_step_result *result);
 

@@ -13,6 +13,12 @@ static inline bool dict_reads_is_marked(const struct dict_read_bitmap *reads, ui
     return atomic_load_explicit(&reads->bits[bit / 64 - 1], memory_order_relaxed) >> bit % 64 & 1;
 }
 
+/** Prefetches the bit of the entry at offset `at`, which may be any offset in the block. */
+static inline void dict_reads_prefetch(const struct dict_read_bitmap *reads, uint32_t at)
+{
+    __builtin_prefetch((const uint8_t *)reads + at / DICT_BYTES_PER_READ_BIT / 8);
+}
+
 static inline void dict_reads_set(struct dict_read_bitmap *reads, uint32_t at)
 {
     uint32_t bit = at / DICT_BYTES_PER_READ_BIT;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/wire/key.h"
 
+#include <stddef.h>
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "net/wire/plain.h"
 #include "net/wire/txn_fields.h"
@@ -13,17 +15,23 @@
 
 /* ---- requests: each parser returns the next position, or NULL for an unsupported encoding ---- */
 
-/** Parses the one- or two-byte length of a length-delimited field. Returns the start of its contents and sets *inner to their end, which is
- *  at most `end`. */
+/** Parses the one- or two-byte length of a length-delimited field, and returns the start of its contents. A longer length is parsed as one that no
+ *  message can hold. */
+static ALWAYS_INLINE const uint8_t *parse_length(const uint8_t *at, ptrdiff_t *length)
+{
+    *length = at[0];
+    if (at[0] < 0x80)
+        return at + 1;
+    *length = at[1] < 0x80 ? (at[0] & 0x7f) | at[1] << 7 : PTRDIFF_MAX;
+    return at + 2;
+}
+
+/** Parses the length of a field. Returns the start of its contents and sets *inner to their end, which is at most `end`. */
 static ALWAYS_INLINE const uint8_t *enter_field(const uint8_t *at, const uint8_t *end, const uint8_t **inner)
 {
-    uint64_t length = *at++;
-    if (length >= 0x80) {
-        length = (length & 0x7f) | (uint64_t)*at << 7;
-        if (*at++ >= 0x80)
-            return NULL;
-    }
-    if (at > end || length > (uint64_t)(end - at))
+    ptrdiff_t length;
+    at = parse_length(at, &length);
+    if (length > end - at)
         return NULL;
     *inner = at + length;
     return at;
@@ -32,15 +40,21 @@ static ALWAYS_INLINE const uint8_t *enter_field(const uint8_t *at, const uint8_t
 /** Like enter_field(), for a field that must be the last in its message. */
 static ALWAYS_INLINE const uint8_t *enter_last_field(const uint8_t *at, const uint8_t *end)
 {
-    const uint8_t *inner = NULL;
-    at = enter_field(at, end, &inner);
-    return inner == end ? at : NULL;
+    ptrdiff_t length;
+    at = parse_length(at, &length);
+    return length == end - at ? at : NULL;
+}
+
+static ALWAYS_INLINE const uint8_t *parse_varint(const uint8_t *at, uint64_t *value)
+{
+    *value = *at;
+    return *at < 0x80 ? at + 1 : word_varint(at, value);
 }
 
 /** Parses an optional varint field. */
 static ALWAYS_INLINE const uint8_t *parse_optional_varint(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
 {
-    return at < end && *at == tag ? word_varint(at + 1, value) : at;
+    return at < end && *at == tag ? parse_varint(at + 1, value) : at;
 }
 
 /** Parses the field `part`, and returns the position after it. */
@@ -83,7 +97,7 @@ static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *
 static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire_key_request *key)
 {
     uint64_t number;
-    at = word_varint(at, &number);
+    at = parse_varint(at, &number);
     key->number = (number >> 1) ^ (number & 1 ? UINT64_MAX : 0);
     key->value_type = WIRE_VALUE_INTEGER;
     key->value = (const uint8_t *)&key->number;
@@ -145,7 +159,7 @@ static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, stru
     return at && parse_optional_varint(at, end, TAG_VARINT_4, &key->expire_ms) == end;
 }
 
-bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wire_key_request *key)
+HOT_PATH bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wire_key_request *key)
 {
     const uint8_t *at = *body == TAG_ID ? skip_varint(body + 1) : NULL;
     if (!at || at >= end)
@@ -218,6 +232,42 @@ static ALWAYS_INLINE uint32_t delimited_field_size(uint32_t bytes)
     return 1 + (uint32_t)varint_size(bytes) + bytes;
 }
 
+/** Like delimited_field_size() and length_put(), for less than 16 KiB. */
+static ALWAYS_INLINE uint32_t short_field_size(uint32_t bytes)
+{
+    return 2 + (bytes >= 0x80) + bytes;
+}
+
+static ALWAYS_INLINE uint8_t *put_short_length(uint8_t *out, uint32_t bytes)
+{
+    if (bytes < 0x80) {
+        *out = (uint8_t)bytes;
+        return out + 1;
+    }
+    wire_put_long_length(out, bytes);
+    return out + 2;
+}
+
+static ALWAYS_INLINE uint8_t *begin_short_field(uint8_t *out, uint8_t tag, uint32_t bytes)
+{
+    *out = tag;
+    return put_short_length(out + 1, bytes);
+}
+
+/** Like field_put(), but without a loop, which is faster for large numbers such as versions. May zero up to seven bytes after the field. */
+static ALWAYS_INLINE uint8_t *put_large_field(uint8_t *out, uint8_t tag, uint64_t value)
+{
+    if (value - 1 >= (UINT64_C(1) << 56) - 1)
+        return field_put(out, tag, value);
+    size_t bytes = varint_size(value);
+    uint64_t word = (value & 0x0fffffffu) | (value & 0x00fffffff0000000u) << 4; /* the inverse of varint_join() */
+    word = (word & 0x00003fff00003fffu) | (word & 0x0fffc0000fffc000u) << 2;
+    word = (word & 0x007f007f007f007fu) | (word & 0x3f803f803f803f80u) << 1;
+    *out = tag;
+    le64_put(out + 1, word | UINT64_C(0x0080808080808080) >> (64 - 8 * bytes));
+    return out + 1 + bytes;
+}
+
 static inline uint64_t zigzag_encode(const uint8_t *number)
 {
     uint64_t value = le64_get(number);
@@ -253,19 +303,20 @@ static inline uint8_t *put_value_message(uint8_t *out, enum wire_value_type type
     return out + bytes;
 }
 
-uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found)
+HOT_PATH uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found)
 {
-    uint32_t value = found ? value_size(found) : 0;
-    uint32_t entry = found ? delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
-    uint32_t result = found ? delimited_field_size(entry) : 0;
-    out = put_response_header(varint_put(out, id_bytes + 3 + delimited_field_size(result)), id, id_bytes);
+    bool is_bytes = found && (found->type == WIRE_VALUE_DATA || found->type == WIRE_VALUE_TEXT || found->type == WIRE_VALUE_JSON);
+    uint32_t value = is_bytes ? short_field_size(found->bytes) : found ? value_size(found) : 0;
+    uint32_t entry = found ? short_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
+    uint32_t result = found ? short_field_size(entry) : 0;
+    out = put_response_header(put_short_length(out, id_bytes + 3 + short_field_size(result)), id, id_bytes);
     *out = TAG_DICT_GET_LOW;
-    out = length_put(out + 1, TAG_DICT_GET_HIGH, result);
+    out = begin_short_field(out + 1, TAG_DICT_GET_HIGH, result);
     if (!found)
         return out;
-    out = length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value);
+    out = begin_short_field(begin_short_field(out, TAG_BYTES_1, entry), TAG_BYTES_2, value);
     out = put_value_message(out, found->type, found->bytes, found->data);
-    return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
+    return field_put(put_large_field(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
 }
 
 #define BATCH_LENGTH_BYTES 2u /* Space left for each length of a batch's response. The entries are moved if a length needs more or less. */
@@ -302,10 +353,10 @@ uint8_t *wire_end_get_many(uint8_t *out, uint64_t id, uint8_t *end)
     return length_put(out + 1, TAG_DICT_GET_HIGH, bytes) + bytes;
 }
 
-void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum)
+HOT_PATH void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum)
 {
     memset(record, 0, WIRE_KEY_RECORD_BYTES);
-    uint8_t *end = field_put(field_put(record + 1, TAG_VARINT_1, found), TAG_VARINT_2, version);
+    uint8_t *end = put_large_field(field_put(record + 1, TAG_VARINT_1, found), TAG_VARINT_2, version);
     if (sum) {
         uint8_t *value = end + 2;
         *end = TAG_BYTES_4;

@@ -52,7 +52,8 @@ struct wire_dict_entry {
     uint64_t version, left_ms;
 };
 
-/** Encodes the response to a get. `found` is NULL if the key does not exist. `out` needs space for WIRE_HEADER_BYTES plus the value. */
+/** Encodes the response to a get. `found` is NULL if the key does not exist. Its value has at most 16,000 bytes. `out` needs space for
+ *  WIRE_HEADER_BYTES plus the value. */
 uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found);
 
 #define WIRE_BATCH_KEYS_MAX 1024u    /* Keys in one DictGetMany, DictPutMany or DictRemoveMany. */

@@ -99,42 +99,64 @@ struct decoded_batch {
     struct wire_job_request job[DECODE_AHEAD]; /* Valid for requests with `has_job`. */
 };
 
-/** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
-static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit,
-                                                                     struct decoded_batch *batch, struct request *request)
+/** Returns true if the frame is complete and holds a request for the fast path for dictionaries. The length of such a frame takes one or two bytes. */
+static ALWAYS_INLINE bool decode_key_frame(const uint8_t *bytes, size_t count, struct request *request, struct wire_key_request *key)
 {
-    struct wire_key_request *key = &batch->key[request - batch->request];
+    size_t header = 1, body = bytes[0];
+    if (body >= 0x80) {
+        if (count < 2 || bytes[1] >= 0x80)
+            return false;
+        header = 2;
+        body = (body & 0x7f) | (size_t)bytes[1] << 7;
+    }
+    if (header + body > count)
+        return false;
+    request->body = bytes + header;
+    request->end = request->body + body;
+    if (!wire_decode_key_request(request->body, request->end, key))
+        return false;
+    request->message.op = key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
+    return true;
+}
+_Static_assert(FRAME_OVERHEAD_BYTES >= 1u << 14, "no limit forbids a frame whose length takes two bytes");
+
+/** Slow path of decode_frame(). `key` is NULL if the frame is known not to be a request with a key. Not inlined, to keep the fast paths small. */
+static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn *conn, const uint8_t *bytes, size_t count, struct request *request,
+                                                                     struct wire_key_request *key, struct wire_job_request *job)
+{
     size_t header;
     uint64_t body;
-    if (wire_frame_peek(bytes, count, limit, &header, &body) != WIRE_FRAME_WHOLE)
+    if (wire_frame_peek(bytes, count, frame_limit(conn), &header, &body) != WIRE_FRAME_WHOLE)
         return NULL;
     request->body = bytes + header;
     request->end = request->body + body;
-    bool follows_job = request > batch->request && request[-1].has_job; /* then it is probably a job too */
-    request->has_key = !follows_job && wire_decode_key_request(request->body, request->end, key);
-    request->has_job = !request->has_key && wire_decode_job_request(request->body, request->end, &batch->job[request - batch->request]);
-    if (follows_job && !request->has_job)
-        request->has_key = wire_decode_key_request(request->body, request->end, key);
-    if (request->has_key || request->has_job) {
-        request->message.op = request->has_key && key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
+    request->has_job = wire_decode_job_request(request->body, request->end, job);
+    if (request->has_job) {
+        request->message.op = WIRE_OP_EXECUTE_STEPS;
         return request->end;
     }
+    request->has_key = key && decode_key_frame(bytes, count, request, key);
+    if (request->has_key)
+        return request->end;
     request->is_valid = wire_request_decode(&request->message, request->body, body, &conn->io->arena);
     if (request->is_valid)
         execute_prefetch(&conn->io->server->node, &request->message);
     return request->end;
 }
 
-/** Decodes the frame at `bytes` and prefetches the memory that it will access. Returns the end of the frame, or NULL if it is incomplete or
- *  invalid. */
-static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct decoded_batch *batch,
-                                                 struct request *request)
+/** Decodes the frame at `bytes` as request `index` of the batch, and prefetches the memory that it will access. Returns the end of the frame, or NULL if it
+ *  is incomplete or invalid. */
+static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, struct decoded_batch *batch, unsigned index)
 {
+    struct request *request = &batch->request[index];
     request->id_bytes = *bytes < count ? wire_decode_short_request(bytes, &request->message) : 0;
     request->is_valid = true;
     request->has_key = request->has_job = false;
-    if (!request->id_bytes)
-        return decode_general_frame(conn, bytes, count, limit, batch, request);
+    if (!request->id_bytes) {
+        bool follows_job = index > 0 && request[-1].has_job; /* then it is probably a job too */
+        request->has_key = !follows_job && decode_key_frame(bytes, count, request, &batch->key[index]);
+        return request->has_key ? request->end : decode_general_frame(conn, bytes, count, request, follows_job ? &batch->key[index] : NULL, &batch->job[index]);
+    }
     request->body = bytes + 1;
     request->end = request->body + *bytes;
     execute_prefetch(&conn->io->server->node, &request->message);
@@ -145,11 +167,9 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
 static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct decoded_batch *batch, unsigned space)
 {
     const uint8_t *next = bytes + at, *end = bytes + count;
-    uint64_t limit = frame_limit(conn);
-    struct request *request = batch->request;
     unsigned found = 0;
-    for (; found < space && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, batch, request)); found++)
-        request++;
+    while (found < space && next < end && (next = decode_frame(conn, next, (size_t)(end - next), batch, found)))
+        found++;
     return found;
 }
 

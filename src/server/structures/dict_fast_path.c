@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "server/names/name_rights.h"
 #include "server/journal/writer.h"
@@ -16,6 +17,7 @@
 #include "storage/segment/txn/fast_step.h"
 
 #define NO_SESSION UINT32_MAX
+#define ENTRY_PREFIX_BYTES 16u /* The part of an entry before its version. */
 #define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
 
 _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT == (int)DICT_TEXT && (int)WIRE_VALUE_INTEGER == (int)DICT_INTEGER &&
@@ -159,6 +161,17 @@ static bool locate_block(const struct batch *batch, struct key_location *locatio
     return true;
 }
 
+/** Prefetches what a change at this offset writes besides the data: its page's counter, and the start of its lane. */
+static inline void prefetch_for_change(const struct segment_mapping *mapping, const struct lane_id *id, uint64_t offset)
+{
+    __builtin_prefetch(&mapping->writes[offset / PAGE_BYTES], 1);
+    if (id->session >= mapping->session_count || id->lane >= LANES)
+        return;
+    const struct layout_lane *lane = &mapping->sessions[id->session].lane[id->lane];
+    __builtin_prefetch(lane, 1);
+    __builtin_prefetch(&lane->body[FAST_REPLY_BYTES - 1], 1);
+}
+
 /** Locates the keys of the leading requests that may take the fast path, and returns their number. Each pass reads what the one before has prefetched, so
  *  the cache misses of all requests overlap. */
 static unsigned locate_keys(struct batch *batch, const struct request *requests, const struct wire_key_request *keys, unsigned count,
@@ -178,9 +191,19 @@ static unsigned locate_keys(struct batch *batch, const struct request *requests,
         struct key_location *location = &locations[i];
         location->entry_offset = keys[i].kind == WIRE_STEP_APPEND ? 0 : dict_prefetch_entry(batch->mapping.bytes + location->block_offset, location->hash);
         if (keys[i].kind != WIRE_STEP_GET)
-            __builtin_prefetch(&batch->mapping.writes[(location->block_offset + location->entry_offset) / PAGE_BYTES], 1);
+            prefetch_for_change(&batch->mapping, &keys[i].lane, location->block_offset + location->entry_offset);
+        else if (batch->reads)
+            dict_reads_prefetch(&batch->reads[location->block_offset / DICT_BLOCK_BYTES], location->entry_offset);
     }
     return found;
+}
+
+/** The last pass of prefetching, which runs just one request ahead because entries may be long. */
+static inline void prefetch_remainder(const struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
+{
+    uint32_t second = dict_prefetch_remainder(batch->mapping.bytes + location->block_offset, location->entry_offset);
+    if (key->kind != WIRE_STEP_GET)
+        __builtin_prefetch(&batch->mapping.writes[(location->block_offset + second) / PAGE_BYTES], 1);
 }
 
 /** Returns true if the header and the key's word of the table are unchanged since the lookup, so that the block is still the right one. */
@@ -257,18 +280,28 @@ static inline void commit_writes(const struct fast_step *step, const struct wire
 _Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && EVENTS_STORES <= FAST_STORES_MAX && sizeof(struct dict_change) <= FAST_STORE_BYTES_MAX &&
                    WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES, "a fast step holds all stores and the result");
 
+/** Shortens the write of an entry, and so its change record, if it replaces an entry of the same size, type and expiry time. */
+static inline void skip_unchanged_prefix(const uint8_t *block, struct dict_block_write *write)
+{
+    const uint8_t *data = write->data;
+    if (write->bytes > ENTRY_PREFIX_BYTES && memcmp(block + write->at, data, ENTRY_PREFIX_BYTES) == 0)
+        *write = (struct dict_block_write){write->at + ENTRY_PREFIX_BYTES, write->bytes - ENTRY_PREFIX_BYTES, data + ENTRY_PREFIX_BYTES};
+}
+
 /** Evaluates a put or add, commits it, and encodes its result into `record`. The block must be locked. */
 static bool execute_put_or_add(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key,
                                const struct key_location *location, uint8_t *record)
 {
     const struct batch_target *target = location->target;
+    const uint8_t *block = batch->mapping.bytes + location->block_offset;
     const struct dict_step put = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
                                   .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
     struct dict_change change;
     struct dict_step_result result;
-    if (dict_eval_plain_step(batch->mapping.bytes + location->block_offset, target->dict.generation, &put, target->time.now_us, &change, &result) !=
-            DICT_DONE || result.released.id)
+    if (dict_eval_plain_step(block, target->dict.generation, &put, target->time.now_us, &change, &result) != DICT_DONE || result.released.id)
         return false;
+    if (step->changes && change.store_count == 1)
+        skip_unchanged_prefix(block, &change.store[0]);
     wire_put_key_record(record, result.found, result.version, (enum wire_value_type)result.value.type, result.has_value ? result.value.data : NULL);
     commit_writes(step, key, location, change.store, change.store_count, record);
     return true;
@@ -326,7 +359,8 @@ static bool execute_change(struct batch *batch, const struct request *request, c
     if (!(has_session || switch_session(batch, key->lane.session)) || !fast_step_is_new(batch->segment, &key->lane) ||
         !fast_step_begin(&step, batch->segment, batch->executor->writer, location->block_offset))
         return false;
-    bool is_done = is_location_current(location) && (target->is_log ? execute_append : execute_put_or_add)(batch, &step, key, location, record);
+    bool is_done = is_location_current(location) &&
+                   (target->is_log ? execute_append(batch, &step, key, location, record) : execute_put_or_add(batch, &step, key, location, record));
     fast_step_end(&step);
     if (!is_done)
         return false;
@@ -344,8 +378,9 @@ static unsigned execute_requests(struct batch *batch, const struct request *requ
     unsigned done = 0;
     for (; done < count && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
         if (done + 1 < count)
-            dict_prefetch_remainder(batch->mapping.bytes + locations[done + 1].block_offset, locations[done + 1].entry_offset);
-        if (!(keys[done].kind == WIRE_STEP_GET ? execute_get : execute_change)(batch, &requests[done], &keys[done], &locations[done], &out))
+            prefetch_remainder(batch, &keys[done + 1], &locations[done + 1]);
+        if (keys[done].kind == WIRE_STEP_GET ? !execute_get(batch, &requests[done], &keys[done], &locations[done], &out)
+                                             : !execute_change(batch, &requests[done], &keys[done], &locations[done], &out))
             break;
     }
     unlock_session(batch);
@@ -380,8 +415,8 @@ static __attribute__((noinline)) uint64_t journal_position(const struct segment 
     return position;
 }
 
-unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
-                                struct reply *reply)
+HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+                                         struct reply *reply)
 {
     const struct node *node = executor->node;
     struct batch_target targets[DICT_FAST_PATH_MAX];

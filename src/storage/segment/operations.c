@@ -202,7 +202,7 @@ enum segment_outcome segment_read(struct segment *segment, uint64_t offset, uint
 
 struct segment_mapping segment_get_mapping(const struct segment *segment)
 {
-    return (struct segment_mapping){segment->bytes, segment->stripes, segment->preserve.writes};
+    return (struct segment_mapping){segment->bytes, segment->stripes, segment->preserve.writes, segment->sessions.table, segment->sessions.count};
 }
 
 const uint8_t *segment_look(const struct segment *segment, struct segment_glance *glance, uint64_t offset, uint64_t length)
@@ -299,21 +299,18 @@ static __attribute__((noinline)) enum segment_outcome write_range(struct segment
     return length ? write_span(segment, writer, span_of(segment, offset, length), offset, length, data, wait, changes) : SEGMENT_DONE;
 }
 
-/* Out of line, so that writes pay for one look at a pointer where nobody records. */
+/* A write that must reserve log space, or that started just before recording did. */
 static __attribute__((noinline)) enum segment_outcome write_recorded(struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length,
                                                                      const void *data, bool wait)
 {
     uint64_t room = recording_range_bytes(length);
-    struct stripe *stripe = short_in_stripe(segment, offset, length);
     struct change_log *changes;
     enum segment_outcome outcome;
-    contract_begin_change(segment, writer, offset, length);
     do {
         changes = segment->changes;
         if (!recording_begin(&changes, room, wait))
             return SEGMENT_BUSY;
-        outcome = stripe ? write_span(segment, writer, (struct span){stripe, stripe}, offset, length, data, wait, changes)
-                         : write_range(segment, writer, offset, length, data, wait, changes);
+        outcome = write_range(segment, writer, offset, length, data, wait, changes);
         recording_end(changes, room);
     } while (has_to_record(segment, outcome));
     return contract_end_change(segment, writer, outcome, wait);
@@ -321,12 +318,13 @@ static __attribute__((noinline)) enum segment_outcome write_recorded(struct segm
 
 enum segment_outcome segment_write(struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length, const void *data, bool wait)
 {
-    if (__builtin_expect(segment->changes != NULL, 0))
-        return write_recorded(segment, writer, offset, length, data, wait);
+    struct change_log *changes = segment->changes;
     contract_begin_change(segment, writer, offset, length);
+    if (changes && !recording_may_skip_reserve(changes, recording_range_bytes(length)))
+        return write_recorded(segment, writer, offset, length, data, wait);
     struct stripe *stripe = short_in_stripe(segment, offset, length);
-    enum segment_outcome outcome = stripe ? write_span(segment, writer, (struct span){stripe, stripe}, offset, length, data, wait, NULL)
-                                          : write_range(segment, writer, offset, length, data, wait, NULL);
+    enum segment_outcome outcome = stripe ? write_span(segment, writer, (struct span){stripe, stripe}, offset, length, data, wait, changes)
+                                          : write_range(segment, writer, offset, length, data, wait, changes);
     if (has_to_record(segment, outcome))
         return write_recorded(segment, writer, offset, length, data, wait);
     return contract_end_change(segment, writer, outcome, wait);

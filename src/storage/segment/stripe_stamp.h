@@ -13,7 +13,9 @@
 struct segment_mapping {
     const uint8_t *bytes;
     const struct stripe *stripes;
-    const struct layout_writes *writes; /* Per page. */
+    const struct layout_writes *writes;    /* Per page. */
+    const struct layout_session *sessions; /* Only for prefetching. */
+    uint32_t session_count;
 };
 
 struct segment_mapping segment_get_mapping(const struct segment *segment);

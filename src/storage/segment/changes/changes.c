@@ -274,7 +274,13 @@ void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t
     }
 }
 
-void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane, uint64_t lane_bytes)
+static ALWAYS_INLINE void builder_add_lane(struct record_builder *builder, const struct layout_lane *lane, uint64_t bytes)
+{
+    builder_add(builder, (uint64_t)((const uint8_t *)lane - builder->changes->segment->object.base), lane, bytes);
+}
+
+static __attribute__((noinline)) void record_ranges(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane,
+                                                    uint64_t lane_bytes)
 {
     uint32_t ranges = redo ? redo->range_count : 0;
     uint64_t bytes = lane ? lane_bytes : 0;
@@ -284,7 +290,20 @@ void recording_put_redo(struct change_log *changes, const struct redo_record *re
     for (uint32_t i = 0; i < ranges; i++)
         builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
     if (lane)
-        builder_add(&builder, (uint64_t)((const uint8_t *)lane - changes->segment->object.base), lane, lane_bytes);
+        builder_add_lane(&builder, lane, lane_bytes);
+    builder_publish(&builder);
+}
+
+void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane, uint64_t lane_bytes)
+{
+    if (!lane || !redo || redo->range_count != 1 || counters_bytes(redo->range[0].offset, redo->range[0].length) != sizeof(struct layout_writes)) {
+        record_ranges(changes, redo, lane, lane_bytes);
+        return;
+    }
+    const struct redo_range range = redo->range[0]; /* the common case, which needs no loops: one store to one page */
+    struct record_builder builder = builder_begin(changes, 3, range.length + sizeof(struct layout_writes) + lane_bytes);
+    builder_add_data_range(&builder, range.offset, range.length, sizeof(struct layout_writes));
+    builder_add_lane(&builder, lane, lane_bytes);
     builder_publish(&builder);
 }
 

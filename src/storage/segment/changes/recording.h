@@ -104,18 +104,20 @@ static inline bool recording_has_space(const struct change_log *changes, uint64_
     return end + taken + max_bytes - atomic_load(&changes->begin) <= limit;
 }
 
+/** Returns true if an operation needs neither recording_begin() nor recording_end(): it is small, and a quarter of the log is free. */
+static inline bool recording_may_skip_reserve(const struct change_log *changes, uint64_t max_bytes)
+{
+    return max_bytes <= RECORDING_SMALL_BYTES && recording_has_space(changes, max_bytes, changes->capacity / 4 * 3) &&
+           !atomic_load_explicit(&changes->writers_blocked, memory_order_relaxed);
+}
+
 /** The part of recording_begin() that takes the log's lock. */
 bool recording_reserve(struct change_log **changes, uint64_t max_bytes, bool wait);
 
-/** Reserves log space for up to `max_bytes` bytes. Returns false if the log is full and `wait` is false. May set *changes to NULL if recording has stopped.
- *  Small operations take no lock while a quarter of the log is free. */
+/** Reserves log space for up to `max_bytes` bytes. Returns false if the log is full and `wait` is false. May set *changes to NULL if recording has stopped. */
 static inline bool recording_begin(struct change_log **changes, uint64_t max_bytes, bool wait)
 {
-    const struct change_log *log = *changes;
-    if (!log || (max_bytes <= RECORDING_SMALL_BYTES && recording_has_space(log, max_bytes, log->capacity / 4 * 3) &&
-                 !atomic_load_explicit(&log->writers_blocked, memory_order_relaxed)))
-        return true;
-    return recording_reserve(changes, max_bytes, wait);
+    return !*changes || recording_may_skip_reserve(*changes, max_bytes) || recording_reserve(changes, max_bytes, wait);
 }
 
 /** Reserves log space for a resync, blocking if necessary. Briefly leaves at least half of the log to writers. Returns `changes`, or NULL if recording is

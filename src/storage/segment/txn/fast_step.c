@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/contract.h"
@@ -73,8 +74,8 @@ static uint32_t changed_reply_bytes(const struct layout_lane *lane, const uint8_
     return bytes;
 }
 
-__attribute__((flatten)) void fast_step_commit(const struct fast_step *step, const struct lane_id *id, const struct step_store *stores, uint32_t count,
-                                               const uint8_t reply[FAST_REPLY_BYTES])
+HOT_PATH void fast_step_commit(const struct fast_step *step, const struct lane_id *id, const struct step_store *stores, uint32_t count,
+                               const uint8_t reply[FAST_REPLY_BYTES])
 {
     struct segment *segment = step->segment;
     struct redo_record *redo = redo_of(segment, step->writer);

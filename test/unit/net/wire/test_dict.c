@@ -231,7 +231,8 @@ static void check_response(Mcomp__V1__Response *full, struct wire_response *resp
 static void step_responses_match(void **state)
 {
     (void)state;
-    static const uint64_t versions[] = {0, 1, 127, 128, UINT64_MAX};
+    static const uint64_t versions[] = {0, 1, 127, 128, 0x1234567, 0x123456789a, 0x6123456789abc, 0xfedcba98765432, (UINT64_C(1) << 56) - 1,
+                                        UINT64_C(1) << 56, UINT64_MAX};
     static const int64_t sums[] = {0, -1, 63, 64, INT64_MAX, INT64_MIN};
     for (size_t i = 0; i < sizeof versions / sizeof versions[0]; i++) {
         for (size_t k = 0; k <= sizeof sums / sizeof sums[0] + 1; k++) {

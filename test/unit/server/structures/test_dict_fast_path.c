@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "follower.h"
 #include "server/structures/dict_fast_path.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/structure_clock.h"
@@ -229,9 +230,116 @@ static void puts_follow_entries_that_move(void **state)
     close_node(&node);
 }
 
+/* ---- with a second copy ---- */
+
+#define COPIED_REGION_BYTES (FIXTURE_STRIPES * STRIPE_BYTES)
+#define RECORDED_ADD_BYTES 168u /* At most, if the counter exists and the lane was used before. */
+
+/** A node that records its changes for a follower, and has an empty dictionary. */
+struct recording_node {
+    struct node node;
+    struct stats stats;
+    struct traffic traffic;
+    struct caller caller;
+    struct executor executor;
+    struct lane_id lanes[2]; /* In different sessions. */
+};
+
+static void open_recording_node(struct recording_node *recording, struct segment *segment)
+{
+    struct node *node = &recording->node;
+    struct err err;
+    *node = (struct node){.segment = segment, .size = FIXTURE_BYTES, .max_message = DICTIONARY_MESSAGE_BYTES_MIN};
+    assert_int_equal(txn_sessions_open(&node->sessions, segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+    assert_int_equal(restore_gate_open(&node->gate, segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+    recording->caller = (struct caller){.connection = 1, .traffic = &recording->traffic};
+    recording->executor = (struct executor){.node = node, .stats = &recording->stats, .may_sleep = true};
+    recording->lanes[0] = txn_open(segment, 1);
+    recording->lanes[1] = txn_open(segment, 2);
+    DONE(dictionary_create(&recording->executor, &(struct structure_ref){.length = COPIED_REGION_BYTES}, &(struct dict_options){.parts = 1}, 0, 0, &err));
+}
+
+/** Builds puts of `value_bytes` bytes, or adds of 1 if that is 0. They change sessions after every third request. */
+static void make_changes(struct recording_node *recording, struct batch *batch, uint32_t value_bytes)
+{
+    make_batch(batch, WIRE_STEP_GET, value_bytes == 0, 0, NULL);
+    for (uint32_t i = 0; i < BATCH; i++) {
+        struct wire_key_request *key = &batch->key[i];
+        struct lane_id *lane = &recording->lanes[i / 3 % 2];
+        key->kind = value_bytes ? WIRE_STEP_PUT : WIRE_STEP_ADD;
+        key->part.length = COPIED_REGION_BYTES;
+        key->number = 1;
+        key->value_type = value_bytes ? WIRE_VALUE_DATA : WIRE_VALUE_INTEGER;
+        key->value = value_bytes ? value : (const uint8_t *)&key->number;
+        key->value_bytes = value_bytes ? value_bytes : sizeof key->number;
+        key->lane = *lane;
+        lane->sequence++;
+    }
+}
+
+static uint32_t run_fast_path(const struct recording_node *recording, const struct batch *batch)
+{
+    uint8_t replies[REPLIES_BYTES];
+    struct reply reply = {.caller = &recording->caller, .at = replies, .limit = replies + sizeof replies};
+    return dict_fast_path_execute(&recording->executor, batch->request, batch->key, BATCH, &reply);
+}
+
+static void recorded_changes_reach_the_copy(void **state)
+{
+    static const uint32_t value_bytes[] = {100, 0, 100, 30, VALUE_BYTES, 0}; /* New entries, and old ones that keep their size, shrink or move. */
+    static struct recording_node recording;
+    struct follower *follower = *state;
+    struct batch batch;
+    uint64_t start = 0;
+    open_recording_node(&recording, follower->fixture->segment);
+    for (size_t i = 0; i < sizeof value_bytes / sizeof value_bytes[0]; i++) {
+        memset(value, 'a' + (int)i, sizeof value);
+        make_changes(&recording, &batch, value_bytes[i]);
+        start = segment_changes_end(recording.node.segment);
+        assert_int_equal(run_fast_path(&recording, &batch), UNDER_TSAN ? 0 : BATCH);
+        follower_consume_all(follower);
+        follower_assert_equal(follower);
+    }
+    assert_true(segment_changes_end(recording.node.segment) - start <= BATCH * RECORDED_ADD_BYTES);
+    close_node(&recording.node);
+}
+
+static void declined_changes_record_nothing(void **state)
+{
+    static struct recording_node recording;
+    struct segment *segment = ((struct follower *)*state)->fixture->segment;
+    struct batch batch;
+    open_recording_node(&recording, segment);
+    make_changes(&recording, &batch, 0);
+    uint64_t end = segment_changes_end(segment);
+    segment_changes_block_writers(segment, true);
+    assert_int_equal(run_fast_path(&recording, &batch), 0);
+    segment_changes_block_writers(segment, false);
+    recording.caller.owner = 12345; /* Another user. */
+    assert_int_equal(run_fast_path(&recording, &batch), 0);
+    recording.caller.owner = 0;
+    const struct lane_id id = batch.key[0].lane;
+    const struct lane_id invalid[] = {{UINT32_MAX, id.lane, id.generation, id.sequence}, {id.session, LANES, id.generation, id.sequence},
+                                      {id.session, id.lane, id.generation + 1, id.sequence}, {id.session, id.lane, id.generation, 0},
+                                      {id.session, id.lane, id.generation, LANE_SEQUENCE_MAX + 1}};
+    for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
+        batch.key[0].lane = invalid[i];
+        assert_int_equal(run_fast_path(&recording, &batch), 0);
+    }
+    assert_int_equal(segment_changes_end(segment), end);
+    batch.key[0].lane = id;
+    batch.key[2].lane = batch.key[1].lane; /* A request that was sent again. */
+    assert_int_equal(run_fast_path(&recording, &batch), UNDER_TSAN ? 0 : 2);
+    assert_true(segment_session_lock_try(segment, id.session));
+    segment_session_unlock(segment, id.session);
+    close_node(&recording.node);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(no_put_is_lost, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown)};
+                                       cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown),
+                                       cmocka_unit_test_setup_teardown(recorded_changes_reach_the_copy, follower_setup, follower_teardown),
+                                       cmocka_unit_test_setup_teardown(declined_changes_record_nothing, follower_setup, follower_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
