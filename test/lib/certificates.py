@@ -68,6 +68,15 @@ class Authority:
         (self.folder / "issued/index.txt").touch()
         self._openssl(f"{grid} CA", AUTHORITY, "req", "-x509", "-days", "3650", "-extensions", "extensions", *NEW_KEY, "-keyout", self.ca_key, "-out", self.ca)
 
+    def make_intermediate_of(self, root: "Authority") -> None:
+        """Replaces ca.crt by a certificate from `root`, followed by that of `root`. The CAs must have different names."""
+        request = str(self.folder / "ca.csr")
+        self._openssl(f"{self.grid} CA", AUTHORITY, "req", "-new", "-key", self.ca_key, "-out", request)
+        self._openssl(f"{self.grid} CA", AUTHORITY, "ca", "-batch", "-notext", "-rand_serial", "-cert", root.ca, "-keyfile", root.ca_key, "-extensions",
+                      "extensions", "-startdate", _timestamp_in_days(-1), "-enddate", _timestamp_in_days(3650), "-in", request, "-out", self.ca)
+        with open(self.ca, "a", encoding="ascii") as file:
+            file.write(pathlib.Path(root.ca).read_text(encoding="ascii"))
+
     def node(self, number: int, **defects: str | int) -> Certificate:
         """Issues the certificate of a node's server and snapshot process. For `defects`, see issue()."""
         return self.issue(f"node-{number}", f"node/{number}", **defects)

@@ -107,6 +107,17 @@ static enum mcomp_status load_key(SSL_CTX *tls, const char *path, struct err *er
     return report_bad_file(path, "no private key in PEM form without a passphrase", err);
 }
 
+/** Unless the certificate's file has a chain, OpenSSL would build one from the CA file in each handshake, and send it with its root. That doubles the cost of
+ *  a handshake, although a peer has no use for a root that it does not have itself. */
+static void build_chain_once(SSL_CTX *tls)
+{
+    STACK_OF(X509) *chain = NULL;
+    (void)SSL_CTX_get0_chain_certs(tls, &chain);
+    if (!chain && SSL_CTX_build_cert_chain(tls, SSL_BUILD_CHAIN_FLAG_NO_ROOT | SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR) > 0)
+        SSL_CTX_set_mode(tls, SSL_MODE_NO_AUTO_CHAIN);
+    ERR_clear_error();
+}
+
 static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_context_files *files, struct err *err)
 {
     enum mcomp_status code = check_readable(files, err);
@@ -118,6 +129,7 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
         return report_bad_file(files->ca, "no CA certificate in PEM form", err);
     if (SSL_CTX_use_certificate_chain_file(tls, files->cert) != 1)
         return report_bad_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
+    build_chain_once(tls);
     return load_key(tls, files->key, err);
 }
 

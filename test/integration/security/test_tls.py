@@ -327,6 +327,18 @@ class Misconfiguration(unittest.TestCase):
             authority.issue("node-0", "node/0", grid="other")
             self.assertIn('is for grid', grid.run().stderr)
 
+    def test_intermediate_ca_is_sent_but_no_root(self) -> None:
+        with Grid(tls=True, start=False) as grid:
+            root = Authority(grid.path("root"), "root")
+            grid.authorities[grid.name].make_intermediate_of(root)
+            grid.start(0)
+            admin = grid.authorities[grid.name].certificate("admin-test")
+            code, output = mcomp(grid.config, "read", "0", "8", certificate=Certificate(admin.cert, admin.key, root.ca))
+            self.assertEqual(code, 0, output)
+            shown = subprocess.run(["openssl", "s_client", "-showcerts", "-connect", f"127.0.0.1:{grid.port()}"], stdin=subprocess.DEVNULL,
+                                   capture_output=True, text=True, timeout=PATIENCE_S, check=False).stdout
+            self.assertEqual(re.findall(r"^ *\d s:CN ?= ?(.*)", shown, re.MULTILINE), ["node/0", f"{grid.name} CA"])
+
     def test_client_rejects_a_node_from_another_ca(self) -> None:
         with Grid(nodes=1, tls=True, start=False) as grid:
             authority = grid.authorities[grid.name]
