@@ -116,16 +116,17 @@ static enum mcomp_status drop_leftover(struct migration_context *context, const 
     return update_commit(&update);
 }
 
-static enum mcomp_status yield_cb(void *arg, uint64_t address UNUSED, uint64_t bytes UNUSED, struct err *err UNUSED)
+/** Pauses even if this node is idle: the part's clients may have followed it to a node that shares this machine's CPUs or disk. */
+static enum mcomp_status pause_cb(void *arg, uint64_t address UNUSED, uint64_t bytes UNUSED, struct err *err UNUSED)
 {
-    (void)pacer_yield(arg);
+    (void)pacer_pause(arg);
     return MCOMP_OK;
 }
 
 /** Zeroes a dropped region, and frees its entry. That changes no live entry, so the policy needs no admit(). */
 static enum mcomp_status clear_leftover(struct migration_context *context, const struct region_entry *entry)
 {
-    const struct region_policy policy = {.check_progress = yield_cb, .arg = &context->pacer};
+    const struct region_policy policy = {.check_progress = pause_cb, .arg = &context->pacer};
     struct region_call call = context->call;
     call.policy = &policy;
     pacer_start(&context->pacer);

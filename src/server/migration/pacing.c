@@ -13,12 +13,20 @@ void pacer_start(struct pacer *pacer)
     pacer->step_start_ns = clock_mono_ns();
 }
 
-bool pacer_yield(struct pacer *pacer)
+bool pacer_pause(struct pacer *pacer)
 {
-    uint64_t requests = pacer->counter.get(pacer->counter.arg), pause_ns = 2 * (clock_mono_ns() - pacer->step_start_ns);
-    bool is_busy = requests - pacer->requests > OWN_REQUESTS_MAX;
-    bool has_paused = is_busy && migration_pause_unless_urgent(pacer->shared, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
-    pacer->requests = requests;
+    uint64_t pause_ns = 2 * (clock_mono_ns() - pacer->step_start_ns);
+    bool has_paused = migration_pause_unless_urgent(pacer->shared, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
     pacer->step_start_ns = clock_mono_ns();
     return has_paused;
+}
+
+bool pacer_yield(struct pacer *pacer)
+{
+    uint64_t before = pacer->requests;
+    pacer->requests = pacer->counter.get(pacer->counter.arg);
+    if (pacer->requests - before > OWN_REQUESTS_MAX)
+        return pacer_pause(pacer);
+    pacer->step_start_ns = clock_mono_ns();
+    return false;
 }
