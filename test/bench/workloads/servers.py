@@ -33,7 +33,8 @@ class Server:
     pids: list[int]
     environment: dict[str, str]
     events: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # each returns when its background work has ended
-    preparations: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # by event; run between the warm-up and the measurement
+    # By event: a context that is entered after the warm-up, and left after the measurement.
+    preparations: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = dataclasses.field(default_factory=dict)
 
     def measure(self, workload: str, connections: int, depth: int, seconds: float, rate: float = 0, event: str = "") -> Result:
         """Runs load.c, and starts the event when the measurement starts."""
@@ -42,13 +43,12 @@ class Server:
         with subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**inherited, **self.environment}) as load:
             assert load.stdin
             assert load.stdout
-            is_ready = bool(load.stdout.readline())
-            if is_ready and event in self.preparations:
-                self.preparations[event]()
-            load.stdin.close()
-            if is_ready and event:
-                self.events[event]()
-            output = load.stdout.read()
+            event = event if load.stdout.readline() else ""  # there is no line if the warm-up has failed
+            with self.preparations.get(event, contextlib.nullcontext)():
+                load.stdin.close()
+                if event:
+                    self.events[event]()
+                output = load.stdout.read()
         if load.returncode != 0:
             raise RuntimeError(f"the workload {workload} failed on {self.name}")
         return json.loads(output or "{}")
@@ -93,23 +93,36 @@ class CheckpointTrigger:
     def wait_for_checkpoint(self) -> None:
         wait_until(lambda: self.get_journal_bytes() < CHECKPOINT_BYTES - FILLER_BYTES * 4, READY_S, "the end of a checkpoint")
 
-    def fill_journal(self) -> None:
+    @contextlib.contextmanager
+    def fill_journal(self) -> Iterator[None]:
         if self.get_journal_bytes() >= CHECKPOINT_BYTES:
             self.wait_for_checkpoint()
         while (missing := (CHECKPOINT_BYTES - self.get_journal_bytes()) // FILLER_BYTES - 2) > 0:
             writes = [self.connection.send("write", address=self.address, data=bytes(FILLER_BYTES)) for _ in range(min(missing, 16))]
             if any(self.connection.receive()["status"] != "OK" for _ in writes):
                 raise RuntimeError("a write that should fill the journal has failed")
+        yield
 
 
-def migrate_cache(grid: Grid) -> None:
-    """Makes the cache longer while the memory behind it is taken, so that it must move."""
-    before = get_region(grid, "dict/cache")
-    grid.mcomp("region", "create", "obstacle", 4096, "--at", before["address"] + before["length"], check=False)  # it fails if another region is there
-    grid.mcomp("region", "grow", "dict/cache", before["length"] + (1 << 20))
-    grid.mcomp("region", "drop", "obstacle", check=False)
-    if get_region(grid, "dict/cache")["address"] == before["address"]:
-        raise RuntimeError("the cache has grown without a migration")
+class MigrationTrigger:
+    """Makes the cache longer while the memory behind it is taken, so that it must move. Only one command runs during the measurement, because each
+    takes a CPU for tens of milliseconds."""
+
+    def __init__(self, grid: Grid) -> None:
+        self.grid, self.length = grid, 0
+
+    @contextlib.contextmanager
+    def block_growth(self) -> Iterator[None]:
+        before = get_region(self.grid, "dict/cache")
+        self.length = before["length"]
+        self.grid.mcomp("region", "create", "obstacle", 4096, "--at", before["address"] + self.length, check=False)  # it fails if another region is there
+        yield
+        self.grid.mcomp("region", "drop", "obstacle", check=False)
+        if get_region(self.grid, "dict/cache")["address"] == before["address"]:
+            raise RuntimeError("the cache has grown without a migration")
+
+    def grow(self) -> None:
+        self.grid.mcomp("region", "grow", "dict/cache", self.length + (1 << 20))
 
 
 @contextlib.contextmanager
@@ -121,9 +134,10 @@ def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterat
         kind = LazyJournalGrid if is_lazy else ProductionGrid
         grid = stack.enter_context(kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options))
         grid.mcomp("dict", "create", "cache", CACHE_SIZE, "--cache")
+        migration = MigrationTrigger(grid)
         server = Server("mcomp", threads, "mcomp", 0, [daemon.process.pid for daemon in grid.past],
                         {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
-                        {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": lambda: migrate_cache(grid)})
+                        {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": migration.grow}, {"migration": migration.block_growth})
         if disk and not is_lazy:
             trigger = CheckpointTrigger(grid)
             stack.callback(trigger.connection.close)
