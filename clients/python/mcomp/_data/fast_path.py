@@ -56,7 +56,7 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
     except OSError:
         return RangeOp(engine, timeout, write, address, view, epochs).begin()  # which meets the same, and knows what it means
     head = wire.write_answer(number) if write else wire.read_answer(number, length)  # after sending, this takes no time: the node is working
-    places = () if write else conn.places(head, view)
+    places: tuple[memoryview, ...] = () if write else conn.places(head, view)
     count = 0
     waited: object = False
     if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.has_unsent):
