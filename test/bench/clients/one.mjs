@@ -2,10 +2,10 @@
 // usage: one.mjs mcomp|redis KIND CALLS SECONDS
 //
 // Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight. Prints a JSON object: median latency in ns,
-// calls per second, and client CPU time per call in ns. Measures again for each line of standard input.
+// calls per second, and client CPU time per call in ns. Measures again for each byte of standard input.
+import {readSync, writeSync} from "node:fs";
 import {createRequire} from "node:module";
 import {performance} from "node:perf_hooks";
-import {createInterface} from "node:readline";
 
 const [, , store, kind, calls, seconds] = process.argv, load = createRequire(`${process.env.MODULES}/`);
 const ENTRIES = 100000, SLOTS = 1000, TEXT = "x".repeat(100), VALUE = Buffer.alloc(64, "x");
@@ -57,12 +57,14 @@ async function measure(call, warm) {
     }
     await Promise.all(Array.from({length: Number(calls)}, repeat));
     const used = process.cpuUsage(cpuStart), all = now() - start;
-    console.log(JSON.stringify({p50_ns: Float64Array.from(latencies).sort()[latencies.length >> 1] * 1e6, per_second: latencies.length / all * 1e3,
-        processor_ns: (used.user + used.system) * 1000 / latencies.length}));
+    const result = {p50_ns: Float64Array.from(latencies).sort()[latencies.length >> 1] * 1e6, per_second: latencies.length / all * 1e3,
+        processor_ns: (used.user + used.system) * 1000 / latencies.length};
+    writeSync(1, `${JSON.stringify(result)}\n`);
 }
 
 const client = store === "mcomp" ? await mcompCalls() : redisCalls();
 await measure(client[kind], WARM);
-for await (const _ of createInterface({input: process.stdin}))
+// Not process.stdin or console.log(): their streams would make V8 deoptimize the stream code that the client has just warmed up.
+while (readSync(0, Buffer.alloc(1)) > 0)
     await measure(client[kind], Number(calls));
 await client.close();
