@@ -39,11 +39,12 @@ static void record_removal(struct entry_list *list, uint64_t version)
     list->head.removed = version > list->head.removed ? version : list->head.removed;
 }
 
-static uint64_t hash_entry_key(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
+static uint64_t hash_entry_key(const struct dict *dict, const uint8_t *block, uint32_t at)
 {
+    const struct entry_header entry = entry_at(block, at);
     struct dict_piece piece;
-    if (!entry_is_piece(entry))
-        return dict_hash(dict, entry_key(block, at), entry->key_bytes);
+    if (!entry_is_piece(&entry))
+        return dict_hash(dict, entry_key(block, at), entry.key_bytes);
     memcpy(&piece, entry_key(block, at), sizeof piece);
     return dict_piece_hash(dict, &piece);
 }
@@ -70,7 +71,8 @@ static bool is_garbage(const struct dict_full_block *full, const uint8_t *block,
     return record.until_ms <= now_ms && bsearch(&record.job, full->released_ids, full->released_count, sizeof record.job, compare_ids);
 }
 
-/** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is damaged. */
+/** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is damaged. Of each hash, it sets only
+ *  the bits that select the chain, since only a split needs more. */
 static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full, const uint8_t *block,
                          struct dict_entry_summary *listed, uint64_t now_ms)
 {
@@ -92,8 +94,8 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
                 continue;
             }
             uint32_t units = entry_units((uint32_t)entry.key_bytes + entry.value_bytes);
-            list->listed[list->count++] = (struct dict_entry_summary){hash_entry_key(dict, block, at, &entry), entry.version, (uint16_t)at, (uint16_t)units,
-                                                               reads && dict_reads_is_marked(reads, at * UNIT)};
+            bool was_read = reads && dict_reads_is_marked(reads, at * UNIT);
+            list->listed[list->count++] = (struct dict_entry_summary){chain, entry.version, (uint16_t)at, (uint16_t)units, was_read};
             list->units += units;
         }
     }
@@ -154,20 +156,39 @@ static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32
     return header.end * UNIT;
 }
 
-static int compare_numbers(uint64_t a, uint64_t b)
+enum sort_order { BY_VERSION, BY_SLOT /* which must be in the upper half of the hash */ };
+
+static inline uint64_t sort_key(const struct dict_entry_summary *item, enum sort_order order)
 {
-    return a < b ? -1 : a > b;
+    return order == BY_VERSION ? item->version : item->hash >> 32;
 }
 
-static int compare_slots(const void *a, const void *b)
+/** Sorts a list, keeping the order of equal entries. This is a radix sort, because qsort() would take most of the time of freeing space. */
+static ALWAYS_INLINE void sort_entries(struct entry_list *list, enum sort_order order, uint8_t scratch[DICT_BLOCK_BYTES])
 {
-    return compare_numbers(((const struct dict_entry_summary *)a)->hash, ((const struct dict_entry_summary *)b)->hash);
+    uint64_t min = UINT64_MAX, max = 0;
+    for (uint32_t i = 0; i < list->count; i++) {
+        uint64_t key = sort_key(&list->listed[i], order);
+        min = key < min ? key : min;
+        max = key > max ? key : max;
+    }
+    for (uint32_t shift = 0; shift < 64 && max > min && (max - min) >> shift != 0; shift += 8) {
+        uint16_t next[256] = {0}; /* For each digit: first the number of its entries, then the index of its next one. */
+        for (uint32_t i = 0; i < list->count; i++)
+            next[(uint8_t)((sort_key(&list->listed[i], order) - min) >> shift)]++;
+        for (uint32_t digit = 0, start = 0; digit < 256; digit++) {
+            uint32_t count = next[digit];
+            next[digit] = (uint16_t)start;
+            start += count;
+        }
+        for (uint32_t i = 0; i < list->count; i++) {
+            const struct dict_entry_summary *item = &list->listed[i];
+            memcpy(scratch + next[(uint8_t)((sort_key(item, order) - min) >> shift)]++ * sizeof *item, item, sizeof *item);
+        }
+        memcpy(list->listed, scratch, list->count * sizeof *list->listed);
+    }
 }
-
-static int compare_versions(const void *a, const void *b)
-{
-    return compare_numbers(((const struct dict_entry_summary *)a)->version, ((const struct dict_entry_summary *)b)->version);
-}
+_Static_assert((DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX) * sizeof(struct dict_entry_summary) <= DICT_BLOCK_BYTES, "a list fits into the scratch space");
 
 /** Returns true if the entry is a piece of a value that is still being stored. */
 static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *block, uint32_t at)
@@ -197,7 +218,7 @@ static void evict(struct entry_list *list, struct dict_entry_summary *item, stru
 static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t swept, uint32_t units,
                                  struct dict_compaction *compaction)
 {
-    qsort(list->listed, list->count, sizeof *list->listed, compare_versions);
+    sort_entries(list, BY_VERSION, compaction->from);
     uint32_t hand = 0, visits = 2 * list->count; /* After two passes of the hand, only pieces that cannot be evicted remain. */
     while (hand < list->count && list->listed[hand].version < swept) /* The entries of a batch can have the same version. */
         hand++;
@@ -214,12 +235,14 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
 }
 
 /** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two. A slot is never split. */
-static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to)
+static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to, uint8_t scratch[DICT_BLOCK_BYTES])
 {
     uint32_t kept = from->count, moved = 0, target = from->units > to->units ? (from->units - to->units) / 2 : 0;
-    for (uint32_t i = 0; i < from->count; i++) /* Put the slot in the high bits, to sort by slot. */
-        from->listed[i].hash = (uint64_t)dict_slot(dict, from->listed[i].hash) << 32 | (uint32_t)from->listed[i].hash;
-    qsort(from->listed, from->count, sizeof *from->listed, compare_slots);
+    for (struct dict_entry_summary *item = from->listed; item < from->listed + from->count; item++) {
+        uint64_t hash = item->at ? hash_entry_key(dict, from->block, item->at) : item->hash; /* Planned entries come with their hash. */
+        item->hash = (uint64_t)dict_slot(dict, hash) << 32 | (uint32_t)hash;
+    }
+    sort_entries(from, BY_SLOT, scratch);
     while (kept > 0 && moved < target) {
         uint64_t slot = from->listed[kept - 1].hash >> 32;
         uint32_t begin = kept, units = moved;
@@ -279,7 +302,7 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     if (is_full && full->to_block) {
         if (!list_entries(&to, dict, full, full->to_block, compaction->listed[1], now_ms))
             return DICT_DAMAGED;
-        kept = choose_split(dict, &from, &to);
+        kept = choose_split(dict, &from, &to, compaction->from);
     }
     if (dict->cache && needed > UNITS_FULL)
         return DICT_REFUSED;
