@@ -32,7 +32,7 @@ static ALWAYS_INLINE enum mcomp_status check_value_size(const struct mcomp *grid
     if (value->bytes > VALUE_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
                        VALUE_BYTES_MAX);
-    if (value->bytes + MESSAGE_OVERHEAD_BYTES > mcomp_max_message(grid))
+    if (value->bytes + MESSAGE_OVERHEAD_BYTES > grid->config.server.max_message)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes, for which server.max_message = %" PRIu64 " is too small: use 2MiB or more",
                        value->bytes, mcomp_max_message(grid));
     return MCOMP_OK;
@@ -94,16 +94,10 @@ static struct wire_step build_key_step(enum wire_step_kind kind, const void *key
 }
 
 static inline struct wire_step build_put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms,
-                                       enum mcomp_put_condition condition,
-                               const struct mcomp_value *before)
+                                              enum mcomp_put_condition condition, const struct mcomp_value *before)
 {
-    struct wire_step step = build_key_step(WIRE_STEP_PUT, key, key_bytes);
-    step.value = dict_value_to_wire(value);
-    step.expire_ms = expire_ms;
-    step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
-    step.if_present = condition == MCOMP_PUT_IF_PRESENT;
-    step.want_before = before;
-    return step;
+    return (struct wire_step){.kind = WIRE_STEP_PUT, .key = key, .key_bytes = key_bytes, .value = dict_value_to_wire(value), .expire_ms = expire_ms,
+                              .if_absent = condition == MCOMP_PUT_IF_ABSENT, .if_present = condition == MCOMP_PUT_IF_PRESENT, .want_before = before};
 }
 
 static struct wire_step build_put_with_step(const void *key, size_t key_bytes, const struct mcomp_value *value, const struct mcomp_put_options *options,
@@ -136,10 +130,7 @@ static struct wire_step build_add_if_present_step(const void *key, size_t key_by
 
 static struct wire_step build_add_step(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
 {
-    struct wire_step step = build_key_step(WIRE_STEP_ADD, key, key_bytes);
-    step.value = dict_value_to_wire(delta);
-    step.expire_ms = expire_ms;
-    return step;
+    return (struct wire_step){.kind = WIRE_STEP_ADD, .key = key, .key_bytes = key_bytes, .value = dict_value_to_wire(delta), .expire_ms = expire_ms};
 }
 
 static struct wire_step build_remove_step(const void *key, size_t key_bytes, const struct mcomp_value *before)
@@ -215,11 +206,11 @@ static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step 
     }
 }
 
-static ALWAYS_INLINE enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_outputs outputs,
+static ALWAYS_INLINE enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step *step, struct dict_outputs outputs,
                                                      uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    enum mcomp_status status = check_step(dict, &step, error);
-    return status == MCOMP_OK ? dict_execute_async(queue, &dict->location, &step, &outputs, timeout_ms, callback, arg, error) : status;
+    enum mcomp_status status = check_step(dict, step, error);
+    return status == MCOMP_OK ? dict_execute_async(queue, &dict->location, step, &outputs, timeout_ms, callback, arg, error) : status;
 }
 
 /* ---- blocking calls ---- */
@@ -425,43 +416,46 @@ enum mcomp_status mcomp_queue_dict_put(struct mcomp_queue *queue, struct mcomp_d
                                        uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms,
                                        mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, callback, arg,
-                         error);
+    struct wire_step step = build_put_step(key, key_bytes, &value, expire_ms, condition, before);
+    return execute_async(queue, dict, &step, OPTIONAL_VALUE(before), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_remove(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before,
                                           uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, callback, arg, error);
+    struct wire_step step = build_remove_step(key, key_bytes, before);
+    return execute_async(queue, dict, &step, REQUIRED_VALUE(before), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_add(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                        uint64_t expire_ms, struct mcomp_value *sum, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                        struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, callback, arg, error);
+    struct wire_step step = build_add_step(key, key_bytes, &delta, expire_ms);
+    return execute_async(queue, dict, &step, OPTIONAL_VALUE(sum), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_renew(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
                                          struct mcomp_value *value, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
+    struct wire_step step = build_renew_step(key, key_bytes, expire_ms);
+    return execute_async(queue, dict, &step, REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                          struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms,
-                         callback, arg, error);
+    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit);
+    return execute_async(queue, dict, &step, (struct dict_outputs){.allowance = allowance}, timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                 struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                 struct mcomp_error *error)
 {
-    return execute_async(queue, dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance},
-                         timeout_ms, callback, arg, error);
+    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit);
+    return execute_async(queue, dict, &step, (struct dict_outputs){.allowance = allowance}, timeout_ms, callback, arg, error);
 }
 
 /* ---- calls within a transaction ---- */

@@ -7,13 +7,67 @@
 #include "base/bytes.h"
 #include "base/le.h"
 #include "net/wire/jobs.h"
+#include "net/wire/plain.h"
 #include "net/wire/txn_fields.h"
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
 #define FIXED64_BYTES 8u
-#define GET_ENVELOPE_BYTES 10u /* usual size of the fields around a DictGet */
+/* Usual sizes, from which the encoders guess how wide a length is. A wrong guess costs a move. */
+#define ENVELOPE_BYTES 10u /* the fields around an operation */
+#define LANE_BYTES 18u     /* the field Execute.id */
 
 /* ---- writing ---- */
+
+/** Like varint_put(), but faster for the values below 2^28 that nearly all fields have. Always writes at least eight bytes. */
+static ALWAYS_INLINE uint8_t *put_varint(uint8_t *out, uint64_t value)
+{
+    if (value < 0x80) {
+        le64_put(out, value);
+        return out + 1;
+    }
+    uint32_t word = (uint32_t)(value + (value & ~UINT64_C(0x7f))); /* each addition opens a gap for the next continuation bit */
+    if (value < 1u << 14) {
+        le64_put(out, word | 0x80u);
+        return out + 2;
+    }
+    word += word & ~0x7fffu;
+    if (value < 1u << 21) {
+        le64_put(out, word | 0x8080u);
+        return out + 3;
+    }
+    word += word & ~0x7fffffu;
+    if (value < 1u << 28) {
+        le64_put(out, word | 0x808080u);
+        return out + 4;
+    }
+    le64_put(out, word | 0x80808080u);
+    return varint_put(out + 4, value >> 28);
+}
+
+/** Like field_put(), but may overwrite seven bytes after the field. */
+static ALWAYS_INLINE uint8_t *put_varint_field(uint8_t *out, uint8_t tag, uint64_t value)
+{
+    if (value == 0)
+        return out;
+    *out = tag;
+    return put_varint(out + 1, value);
+}
+
+/** Returns the position after the space for a length that is expected to be about `bytes`. */
+static ALWAYS_INLINE uint8_t *skip_length(uint8_t *out, size_t bytes)
+{
+    return out + (bytes < 0x80 ? 1 : bytes < 1u << 14 ? 2 : 3);
+}
+
+/** Like length_fill(), with a shortcut for lengths of two bytes. */
+static ALWAYS_INLINE uint8_t *fill_length(uint8_t *out, uint8_t *begin, uint8_t *end, size_t missing)
+{
+    size_t bytes = (size_t)(end - begin) + missing;
+    if (bytes < 0x80 || bytes >= 1u << 14 || begin != out + 2)
+        return length_fill(out, begin, end, missing);
+    wire_put_long_length(out, bytes);
+    return end;
+}
 
 static uint8_t *put_fixed64_field(uint8_t *out, uint8_t tag, uint64_t value)
 {
@@ -55,17 +109,16 @@ static ALWAYS_INLINE uint8_t *put_number_field(uint8_t *out, unsigned integer_fi
 
 static ALWAYS_INLINE uint8_t *put_value_message(uint8_t *out, const struct wire_value *value)
 {
-    size_t width = varint_size(value->bytes);
-    uint8_t *begin = out + width;
+    uint8_t *begin = skip_length(out, value->bytes + 2);
     if (value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL)
         return length_fill(out, begin, put_number_field(begin, WIRE_VALUE_INTEGER, value), 0);
-    return length_fill(out, begin, put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
+    return fill_length(out, begin, put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
 }
 
 static ALWAYS_INLINE uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
 {
     uint8_t *begin = out + 1 + SHORT_BYTES;
-    uint8_t *end = field_put(field_put(begin, TAG_VARINT_1, part->address), TAG_VARINT_2, part->length);
+    uint8_t *end = put_varint_field(put_varint_field(begin, TAG_VARINT_1, part->address), TAG_VARINT_2, part->length);
     end = put_fixed64_field(end, TAG_FIXED64(3), part->id);
     out[0] = TAG_BYTES_1;
     out[1] = (uint8_t)(end - begin);
@@ -83,7 +136,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
     out = put_bytes_tag(put_part_message(out, &step->part), step->kind);
     if (step->kind == WIRE_STEP_CLEAR)
         return varint_put(out, 0);
-    uint8_t *begin = out + varint_size(step->key_bytes + step->value.bytes);
+    uint8_t *begin = skip_length(out, step->key_bytes + step->value.bytes + 6); /* three tags and three short lengths */
     if (step->kind == WIRE_STEP_APPEND) {
         *begin = TAG_BYTES_1;
         return length_fill(out, begin, put_value_message(begin + 1, &step->value), 0);
@@ -115,7 +168,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
     default:
         end = field_put(end, TAG_VARINT_2, step->expire_ms);
     }
-    return length_fill(out, begin, end, 0);
+    return fill_length(out, begin, end, 0);
 }
 
 uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes)
@@ -125,10 +178,11 @@ uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uin
 
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes)
 {
-    uint8_t *frame = out + (bytes + GET_ENVELOPE_BYTES < 0x80 ? 1 : 2);
-    uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
-    *end = TAG_DICT_GET_LOW;
-    end = length_fill(out, frame, length_put(end + 1, TAG_DICT_GET_HIGH, bytes), bytes);
+    uint8_t *frame = skip_length(out, ENVELOPE_BYTES + bytes);
+    uint8_t *end = put_varint_field(put_varint_field(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
+    end[0] = TAG_DICT_GET_LOW;
+    end[1] = TAG_DICT_GET_HIGH;
+    end = fill_length(out, frame, put_varint(end + 2, bytes), bytes);
     if (!get)
         return end;
     if (bytes < 0x80)
@@ -136,6 +190,35 @@ uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const
     else
         memcpy(end, get, bytes);
     return end + bytes;
+}
+
+static ALWAYS_INLINE uint8_t *put_lane_message(uint8_t *out, const struct lane_id *lane)
+{
+    uint8_t *begin = out + 1 + SHORT_BYTES;
+    uint8_t *end = put_varint_field(put_varint_field(begin, TAG_VARINT_1, lane->session), TAG_VARINT_2, lane->lane);
+    end = put_varint_field(put_fixed64_field(end, TAG_FIXED64(3), lane->generation), TAG_VARINT_4, lane->sequence);
+    out[0] = TAG_BYTES_1;
+    out[1] = (uint8_t)(end - begin);
+    return end;
+}
+
+uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step, size_t bytes, uint32_t wait_ms)
+{
+    size_t items = (bytes < 0x80 ? 2 : 1 + varint_size(bytes)) + bytes, rest = bytes + field_size(wait_ms);
+    uint8_t *frame = skip_length(out, ENVELOPE_BYTES + LANE_BYTES + 2 + items);
+    uint8_t *end = put_varint_field(put_varint_field(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
+    end[0] = TAG_EXECUTE_STEPS_LOW;
+    end[1] = TAG_EXECUTE_STEPS_HIGH;
+    uint8_t *length = end + 2, *execute = skip_length(length, LANE_BYTES + 2 + items);
+    end = put_lane_message(execute, lane);
+    *end = TAG_BYTES_2;
+    end = put_varint(end + 1, items);
+    *end = TAG_BYTES_5;
+    end = fill_length(out, frame, fill_length(length, execute, put_varint(end + 1, bytes), rest), rest);
+    if (!step)
+        return end;
+    memcpy(end, step, bytes);
+    return field_put(end + bytes, TAG_VARINT_3, wait_ms);
 }
 
 uint8_t *wire_batch_begin(uint8_t *out, const struct wire_part *part)

@@ -27,7 +27,6 @@ static bool has_items(enum wire_op op)
 /** Most bytes of parts, tags and lengths included, but for data. */
 enum { HEAD_MOST = 96, ITEM_MOST = 24, PARTICIPANT_MOST = 48, ID_MOST = 36 };
 #define ID_USUAL 16u /* bytes */
-#define STEP_ENVELOPE_BYTES 16u /* usual size of the fields around a single step, excluding the transaction id */
 
 /** Bytes of the data of compares and writes. */
 static uint64_t data_bytes(const struct wire_txn *txn)
@@ -44,7 +43,7 @@ size_t wire_txn_bytes_most(const struct wire_txn *txn)
            ID_MOST * (size_t)txn->more_count;
 }
 
-static ALWAYS_INLINE uint8_t *id_put(uint8_t *out, uint8_t tag, const struct lane_id *id)
+static uint8_t *id_put(uint8_t *out, uint8_t tag, const struct lane_id *id)
 {
     uint8_t *begin = out + 1 + SHORT_BYTES, *end = begin;
     *out = tag;
@@ -136,22 +135,6 @@ uint8_t *wire_put_txn(uint8_t *out, uint64_t id, uint32_t timeout_ms, enum wire_
         end += FIXED64_BYTES;
     }
     return length_fill(out, frame, length_fill(length, message, end, missing), missing);
-}
-
-uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step, size_t bytes, uint32_t wait_ms)
-{
-    size_t items = 1 + varint_size(bytes) + bytes, rest = bytes + field_size(wait_ms);
-    uint8_t *frame = out + (bytes + STEP_ENVELOPE_BYTES + ID_USUAL < 0x80 ? 1 : 2);
-    uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
-    *end++ = TAG_EXECUTE_STEPS_LOW;
-    *end++ = TAG_EXECUTE_STEPS_HIGH;
-    uint8_t *length = end, *message = end + (items + ID_USUAL + 4 < 0x80 ? 1 : 2);
-    end = length_put(length_put(id_put(message, TAG_BYTES_1, lane), TAG_BYTES_2, items), TAG_BYTES_5, bytes);
-    end = length_fill(out, frame, length_fill(length, message, end, rest), rest);
-    if (!step)
-        return end;
-    memcpy(end, step, bytes);
-    return field_put(end + bytes, TAG_VARINT_3, wait_ms);
 }
 
 /* ---- results ---- */
