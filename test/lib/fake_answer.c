@@ -208,6 +208,19 @@ static bool answer_restore(struct fake_answer *answer, const struct fake_node *n
     return true;
 }
 
+/** Each key has itself as its value, except that keys beginning with "-" are missing. */
+static void answer_get(struct fake_answer *answer, uint64_t id, ProtobufCBinaryData key)
+{
+    Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
+    Mcomp__V1__Value value = MCOMP__V1__VALUE__INIT;
+    value.value_case = MCOMP__V1__VALUE__VALUE_DATA;
+    value.data = key;
+    entry.value = &value;
+    entry.version = 1;
+    answer->bytes = malloc(WIRE_HEADER_BYTES + key.len);
+    answer->count = (size_t)(wire_put_dict_get_result(answer->bytes, id, key.data[0] == '-' ? NULL : &entry) - answer->bytes);
+}
+
 bool fake_answer_make(struct fake_answer *answer, const struct fake_node *node, enum fake_action action, const struct wire_request *request)
 {
     uint64_t id = action == FAKE_WRONG_ID ? request->id + 16000 : request->id;
@@ -221,7 +234,11 @@ bool fake_answer_make(struct fake_answer *answer, const struct fake_node *node, 
         answer_impersonate(answer, id);
         return true;
     }
-    if (request->op >= WIRE_OP_OPEN_SESSION && request->op <= WIRE_OP_RESOLVE)
+    if (request->op == WIRE_OP_DICT_GET) {
+        answer_get(answer, id, request->full->dict_get->key);
+        return true;
+    }
+    if ((request->op >= WIRE_OP_OPEN_SESSION && request->op <= WIRE_OP_RESOLVE) || request->op == WIRE_OP_EXECUTE_STEPS)
         return fake_txn_make(answer, node, action, request);
     if (request->op == WIRE_OP_RESTORE_BEGIN || request->op == WIRE_OP_RESTORE_DATA || request->op == WIRE_OP_RESTORE_END)
         return answer_restore(answer, node, id, request);

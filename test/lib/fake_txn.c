@@ -235,9 +235,25 @@ static uint8_t *copy_kind(uint8_t *to, const struct fake_node *node, const struc
     return to;
 }
 
+/** Stores the result of a step, which is the sum after its only item. */
+static void store_step_result(struct fake_lane *lane, const struct fake_node *node, const struct txn_item *add)
+{
+    Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
+    Mcomp__V1__Value sum = MCOMP__V1__VALUE__INIT;
+    sum.value_case = MCOMP__V1__VALUE__VALUE_INTEGER;
+    sum.integer = (int64_t)(le64_get(place(node, add->address)) + add->delta);
+    result.sum = &sum;
+    lane->answer = malloc(WIRE_STEP_ANSWER_BYTES);
+    lane->answer_bytes = (uint64_t)(wire_put_step_record(lane->answer, &result) - lane->answer);
+}
+
 static void take_answer(struct fake_lane *lane, const struct fake_node *node, const struct wire_txn *txn)
 {
     free(lane->answer);
+    if (txn->has_steps) {
+        store_step_result(lane, node, txn->items);
+        return;
+    }
     lane->answer_bytes = wire_txn_answer_bytes(txn);
     lane->answer = malloc(lane->answer_bytes + 1);
     copy_kind(copy_kind(lane->answer, node, txn, TXN_ITEM_READ), node, txn, TXN_ITEM_ADD);
@@ -395,8 +411,24 @@ static bool transact(struct fake_answer *answer, const struct fake_node *node, e
     bool vote_asked = request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE;
     if ((says.says == TXN_COMMITTED || says.says == TXN_PREPARED) && (vote_asked || txn->want_answer))
         result.answer = (struct wire_blob){find_lane(node, &txn->id)->answer_bytes, find_lane(node, &txn->id)->answer};
+    if (txn->has_steps && result.answer.data) {
+        answer->bytes = malloc(WIRE_HEADER_BYTES + WIRE_STEP_ANSWER_BYTES);
+        const uint8_t *end = wire_put_step_result(answer->bytes, request->id, result.outcome, result.answer.data + 1, result.answer.bytes - 1);
+        answer->count = (size_t)(end - answer->bytes);
+        return true;
+    }
     pack_result(answer, action, action == FAKE_WRONG_ID ? request->id + 16000 : request->id, &result);
     return sane && says.says != TXN_MISUSE;
+}
+
+/** Executes any single step as an add of 1 to the first word of its part. */
+static bool execute_step(struct fake_answer *answer, const struct fake_node *node, enum fake_action action, const struct wire_request *request)
+{
+    const Mcomp__V1__Execute *execute = request->full->execute_steps;
+    struct txn_item add = {.kind = TXN_ITEM_ADD, .address = request->address, .length = ATOMIC_WORD_BYTES, .delta = 1};
+    struct wire_txn txn = {.id = {execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence},
+                           .has_id = true, .has_steps = true, .items = &add, .item_count = 1};
+    return transact(answer, node, action, &(struct wire_request){.id = request->id, .op = WIRE_OP_EXECUTE, .txn = &txn});
 }
 
 bool fake_txn_make(struct fake_answer *answer, const struct fake_node *node, enum fake_action action, const struct wire_request *request)
@@ -411,6 +443,8 @@ bool fake_txn_make(struct fake_answer *answer, const struct fake_node *node, enu
         return request->full->open_session->client.len == CLIENT_BYTES;
     case WIRE_OP_CLOSE_SESSION:
         return close_session(answer, node->sessions, request);
+    case WIRE_OP_EXECUTE_STEPS:
+        return execute_step(answer, node, action, request);
     default:
         return transact(answer, node, action, request);
     }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "net/wire/dict_response.h"
 #include "net/wire/key.h"
 #include "net/wire/plain.h"
 #include "net/wire/wire.h"
@@ -332,9 +333,57 @@ static inline void wire_compare_short(const uint8_t *body, size_t bytes, const s
     free(frame);
 }
 
+static inline void wire_same_dict_result(const struct wire_dict_result *left, const struct wire_dict_result *right)
+{
+    WIRE_SAME(left->found, right->found);
+    WIRE_SAME(left->value.type, right->value.type);
+    WIRE_SAME(left->value.integer, right->value.integer);
+    wire_same_bytes(left->value.data, left->value.bytes, right->value.data, right->value.bytes);
+    WIRE_SAME(left->version, right->version);
+    WIRE_SAME(left->left_ms, right->left_ms);
+    WIRE_SAME(left->stored_version, right->stored_version);
+    WIRE_SAME(left->allowed, right->allowed);
+    WIRE_SAME(left->number, right->number);
+}
+
+/** Checks that the decoders of dict_response.h agree with the general ones. Returns true if they accepted both the response and its result. */
+static inline bool wire_compare_usual_response(const uint8_t *body, size_t bytes, struct arena *arena)
+{
+    struct wire_usual_response usual;
+    struct wire_response general;
+    struct wire_dict_result quick, slow;
+    size_t frame_bytes = varint_size(bytes) + bytes;
+    uint8_t *frame = malloc(frame_bytes + WIRE_RESPONSE_PADDING_BYTES); /* no more, for sanitizers to notice */
+    WIRE_SAME(frame != NULL, true);
+    memset(frame, bytes ? body[bytes - 1] : 0, frame_bytes + WIRE_RESPONSE_PADDING_BYTES); /* the padding may be anything */
+    uint8_t *start = varint_put(frame, bytes);
+    if (bytes)
+        memcpy(start, body, bytes);
+    WIRE_SAME(wire_decode_usual_response(frame, frame + frame_bytes - 1, &usual), false);
+    bool accepted = wire_decode_usual_response(frame, frame + frame_bytes, &usual);
+    if (accepted) {
+        bool is_get = usual.request == WIRE_OP_DICT_GET;
+        size_t result_bytes = (size_t)(usual.end - usual.result);
+        WIRE_SAME(wire_response_decode(&general, body, bytes, arena), true);
+        WIRE_SAME(general.id, usual.id);
+        WIRE_SAME(general.status, MCOMP_OK);
+        WIRE_SAME(general.result, is_get ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE);
+        WIRE_SAME(is_get || general.txn->outcome == MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED, true);
+        wire_same_bytes(usual.result, result_bytes, is_get ? general.data : general.txn->step.data, is_get ? general.data_bytes : general.txn->step.bytes);
+        accepted = is_get ? wire_decode_usual_get_result(usual.result, usual.end, &quick) : wire_decode_usual_step_result(usual.result, usual.end, &quick);
+        if (accepted) {
+            WIRE_SAME((is_get ? wire_decode_dict_get_result : wire_decode_step_result)(usual.result, result_bytes, &slow), true);
+            wire_same_dict_result(&quick, &slow);
+        }
+    }
+    free(frame);
+    return accepted;
+}
+
 static inline void wire_compare_response(const uint8_t *body, size_t bytes, struct arena *arena)
 {
     struct wire_response fast, slow;
+    (void)wire_compare_usual_response(body, bytes, arena);
     bool fast_ok = wire_response_decode(&fast, body, bytes, arena);
     bool slow_ok = wire_response_decode_generated(&slow, body, bytes, arena);
     if (fast_ok && !slow_ok && (wire_result_is_raw(fast.result) || (fast.txn && fast.txn->step.data)))

@@ -23,7 +23,7 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
 {
     size_t header;
     uint64_t body;
-    assert_int_equal(wire_frame_peek(frame, (size_t)(end - frame), FRAME_BYTES, &header, &body), WIRE_FRAME_WHOLE);
+    assert_int_equal(wire_frame_peek(frame, (size_t)(end - frame), UINT32_MAX, &header, &body), WIRE_FRAME_WHOLE);
     assert_int_equal(header + body, end - frame);
     struct arena arena;
     arena_init(&arena);
@@ -327,6 +327,72 @@ static void results_match(void **state)
     arena_close(&arena);
 }
 
+/** Checks that the inline decoders accept a node's response, and never disagree with the general ones if it is cut or one byte is changed. */
+static void check_usual_response(uint8_t *frame, const uint8_t *end)
+{
+    struct arena arena;
+    uint8_t *body = frame + (*frame < 0x80 ? 1 : 2);
+    size_t bytes = (size_t)(end - body);
+    arena_init(&arena);
+    assert_true(wire_compare_usual_response(body, bytes, &arena));
+    for (size_t at = 0; at < bytes; at = at == 24 && bytes > 48 ? bytes - 24 : at + 1) {
+        assert_false(wire_compare_usual_response(body, at, &arena));
+        for (unsigned change = 0; change < 256; change++) { /* the last change restores the byte */
+            body[at]++;
+            (void)wire_compare_usual_response(body, bytes, &arena);
+        }
+        arena_reset(&arena);
+    }
+    arena_close(&arena);
+}
+
+static void inline_decoders_agree_with_general_ones(void **state)
+{
+    (void)state;
+    static const uint8_t id[16] = {8, 0x87, 1};
+    static const uint32_t lengths[] = {0, 1, 110, 127, 128, 300};
+    uint8_t frame[FRAME_BYTES], record[WIRE_KEY_RECORD_BYTES], number[8];
+    check_usual_response(frame, wire_put_get_response(frame, id, 3, NULL));
+    for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
+        const uint64_t version = UINT64_C(1) << 10 * i;
+        le64_put(number, i % 2 ? version : -version);
+        check_usual_response(frame, wire_put_get_response(frame, id, 3, &(struct wire_dict_entry){WIRE_VALUE_TEXT, lengths[i], data, version, i % 2 * 999}));
+        check_usual_response(frame, wire_put_get_response(frame, id, 3, &(struct wire_dict_entry){WIRE_VALUE_INTEGER, 8, number, version, 0}));
+        wire_put_key_record(record, i % 2, version, WIRE_VALUE_INTEGER, i % 3 ? number : NULL);
+        check_usual_response(frame, wire_put_step_response(frame, id, 3, record));
+        wire_put_append_record(record, version);
+        check_usual_response(frame, wire_put_step_response(frame, id, 3, record));
+    }
+}
+
+static void numbers_of_any_width_match(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 3 * 64; i++) {
+        const uint64_t bit = UINT64_C(1) << i / 3, number = i % 3 == 0 ? bit : i % 3 == 1 ? bit - 1 : bit | (UINT64_C(0x9e3779b97f4a7c15) & (bit - 1));
+        struct wire_step step = step_of(WIRE_STEP_REMOVE, 3);
+        step.part = (struct wire_part){number, ~number, 1};
+        mcomp__v1__request__free_unpacked(encode_step(&step), NULL);
+    }
+}
+
+/** A long message is not copied into its frame. The lengths take three bytes from 16,384 on. */
+static void headers_of_long_steps_match(void **state)
+{
+    (void)state;
+    static uint8_t value[16400], message[sizeof value + 200], frame[sizeof message + WIRE_HEADER_BYTES];
+    for (size_t bytes = 16280; bytes <= sizeof value; bytes++) {
+        struct wire_step step = step_of(WIRE_STEP_PUT, 3);
+        step.value = (struct wire_value){.type = WIRE_VALUE_DATA, .data = value, .bytes = bytes};
+        size_t size = (size_t)(wire_step_put(message, &step) - message);
+        uint8_t *end = wire_put_step(frame, 7, 1000, &lane, NULL, size, 0);
+        memcpy(end, message, size);
+        Mcomp__V1__Request *request = unpack(frame, end + size);
+        assert_int_equal(request->execute_steps->items->steps[0]->dict_put->value->data.len, bytes);
+        mcomp__v1__request__free_unpacked(request, NULL);
+    }
+}
+
 static void batches_of_any_size_match(void **state)
 {
     (void)state;
@@ -378,6 +444,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(puts_of_any_size_match),
+        cmocka_unit_test(inline_decoders_agree_with_general_ones), cmocka_unit_test(numbers_of_any_width_match), cmocka_unit_test(headers_of_long_steps_match),
         cmocka_unit_test(waiting_steps_match), cmocka_unit_test(other_steps_match),
         cmocka_unit_test(appends_of_any_size_match), cmocka_unit_test(append_responses_match),
         cmocka_unit_test(gets_of_any_size_match),
