@@ -48,20 +48,25 @@ static void handle_completion(void *arg, const struct mcomp_completion *completi
     load_complete(caller, results[caller->number].value.bytes);
 }
 
+static struct mcomp_value get_value(const struct caller *caller)
+{
+    return mcomp_bytes(MCOMP_VALUE_DATA, load_value, caller->value_bytes);
+}
+
 static enum mcomp_status submit_call(struct caller *caller)
 {
     struct mcomp_queue *queue = queues[caller->connection];
     struct mcomp_job *result = &results[caller->number];
-    const struct mcomp_value value = mcomp_bytes(MCOMP_VALUE_DATA, load_value, caller->value_bytes);
     switch (caller->kind) {
     case CALL_GET:
         return mcomp_queue_dict_get(queue, dict, caller->key, KEY_BYTES, &result->value, TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_PUT:
-        return mcomp_queue_dict_put(queue, dict, caller->key, KEY_BYTES, value, 0, MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, handle_completion, caller, &error);
+        return mcomp_queue_dict_put(queue, dict, caller->key, KEY_BYTES, get_value(caller), 0, MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, handle_completion, caller,
+                                    &error);
     case CALL_ADD:
         return mcomp_queue_dict_add(queue, dict, caller->key, KEY_BYTES, mcomp_integer(1), 0, &result->value, TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_PUT_JOB:
-        return mcomp_queue_jobs_put(queue, jobs, value, 0, NULL, TIMEOUT_MS, handle_completion, caller, &error);
+        return mcomp_queue_jobs_put(queue, jobs, get_value(caller), 0, NULL, TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_TAKE_JOB:
         return mcomp_queue_jobs_take(queue, jobs, TIMEOUT_MS, 0, result, TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_FINISH_JOB:
