@@ -301,8 +301,6 @@ static enum segment_outcome find_earliest(struct job_context *context)
     struct structure_time *time = &context->step->time;
     wakeup->page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(lookup->structure));
     enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
-    if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read(executor, lookup->structure, time);
     struct earliest_blocks found = {0};
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
         count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
@@ -311,6 +309,8 @@ static enum segment_outcome find_earliest(struct job_context *context)
         if (outcome == SEGMENT_DONE)
             job_queue_compare_blocks(&found, words, first, count);
     }
+    if (outcome == SEGMENT_DONE) /* Read the clock last, or a job that was put meanwhile would not seem due, and the take would wait needlessly. */
+        outcome = structure_clock_read(executor, lookup->structure, time);
     lookup->block = found.block;
     context->due_us = found.due_us;
     context->others_due_us = found.others_due_us;
