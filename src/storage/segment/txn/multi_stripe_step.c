@@ -53,7 +53,6 @@ const uint8_t *multi_stripe_lock(struct multi_stripe_step *step, uint64_t offset
 /* Fills the redo record without marking it valid. */
 static void fill_redo(const struct multi_stripe_step *step, struct redo_record *redo, const struct step_store *stores, uint32_t count, uint32_t reply_bytes)
 {
-    const struct stripe *stripes = step->segment->stripes;
     uint64_t bytes = 0;
     MC_ASSERT(count >= 1 && count <= STEP_STORES_MAX);
     copy_compiler_barrier(); /* the previous record must be invalidated before it is overwritten */
@@ -62,7 +61,9 @@ static void fill_redo(const struct multi_stripe_step *step, struct redo_record *
     for (uint32_t i = 0; i < count; i++) {
         uint64_t offset = stores[i].offset, length = stores[i].length;
         MC_ASSERT(length > 0 && bytes + length + reply_bytes <= MULTI_STRIPE_BYTES_MAX && bytes + length <= step->segment->redo_bytes);
-        CONTRACT(holds_stripe(step, &stripes[offset >> STRIPE_SHIFT]) && holds_stripe(step, &stripes[(offset + length - 1) >> STRIPE_SHIFT]));
+        MC_ASSERT(offset < step->segment->size && length <= step->segment->size - offset);
+        CONTRACT(holds_stripe(step, &step->segment->stripes[offset >> STRIPE_SHIFT]) &&
+                 holds_stripe(step, &step->segment->stripes[(offset + length - 1) >> STRIPE_SHIFT]));
         redo->range[i] = (struct redo_range){offset, length};
         memcpy(data + bytes, stores[i].data, length);
         bytes += length;
