@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "server/request/feed.h"
+#include "storage/journal/format.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/changes/notes.h"
@@ -18,6 +19,7 @@
 #define SLICE_BYTES (UINT64_C(256) << 10) /* a paced base records this much at a time */
 #define SLICE_WAIT_NS UINT64_C(20000000)  /* longest wait for a slice to be stored, and longest pause after it */
 #define POLL_NS UINT64_C(500000)
+#define SMALL_RECORD_BYTES 64u            /* about the size of the record of an 8-byte write */
 
 /** A job's records for all stripes below `stripe` are before `position`. */
 struct milestone {
@@ -35,6 +37,7 @@ struct journal_base {
     _Atomic bool stopping;
     _Atomic bool is_paced;
     _Atomic uint64_t growth;  /* argument of the last journal_base_report_growth() */
+    uint64_t first_request;   /* feed_request_count() when the current job began; used only by the thread */
     pthread_t thread;
     pthread_mutex_t lock;       /* guards the fields below */
     pthread_cond_t changed;
@@ -56,13 +59,20 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
     *held = hold;
 }
 
-/** Returns true if the base may wait for the clients' sake. It stops waiting well before throttle_clients() would block them, so pauses cannot use up the
- *  space that is reserved for it. It also hurries while a copy that is not in sync may need it. */
+/** Returns an upper bound for the padding in the backup's journal, given the bytes of the clients' records. If its disk is faster than ours, it may sync a
+ *  page for each confirmation request that follows a record. */
+static uint64_t max_backup_padding(const struct journal_base *base, uint64_t others)
+{
+    uint64_t syncs = feed_request_count(base->feed) - base->first_request, records = others / SMALL_RECORD_BYTES;
+    return (syncs < records ? syncs : records) * JOURNAL_PAGE;
+}
+
+/** Returns true if the base may wait for the clients' sake. It stops waiting well before they could use up the space that either journal has reserved. */
 static bool may_pause(struct journal_base *base, uint64_t begin, uint64_t own)
 {
-    uint64_t limit = 2 * own + LEAD_BYTES / 4;
-    return atomic_load(&base->is_paced) && !atomic_load(&base->stopping) && segment_changes_end(base->segment) - begin <= limit &&
-           atomic_load(&base->growth) <= limit && !feed_is_catching_up(base->feed);
+    uint64_t all = segment_changes_end(base->segment) - begin, limit = 2 * own + LEAD_BYTES / 4;
+    return atomic_load(&base->is_paced) && !atomic_load(&base->stopping) && all <= limit && atomic_load(&base->growth) <= limit &&
+           max_backup_padding(base, all > own ? all - own : 0) <= segment_size(base->segment) / 2 + LEAD_BYTES;
 }
 
 /** Sleeps for POLL_NS, or until the thread must stop. */
@@ -100,6 +110,7 @@ static bool run_job(struct journal_base *base, enum journal_job job, uint32_t fi
     struct segment *segment = base->segment;
     uint64_t begin = segment_changes_end(segment), own = 0, stripe_bytes = segment_size(segment) / base->stripes;
     bool held = false;
+    base->first_request = feed_request_count(base->feed);
     uint32_t step = base->stripes / MILESTONES + 1, stripe = first_stripe;
     if (job == JOURNAL_JOB_BASE)
         segment_note_record(segment, SEGMENT_NOTE_CHECKPOINT_START, first_stripe);
@@ -181,6 +192,11 @@ void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_
 void journal_base_begin_paced(struct journal_base *base)
 {
     begin_job(base, JOURNAL_JOB_BASE, 0, true);
+}
+
+void journal_base_hurry(struct journal_base *base)
+{
+    atomic_store(&base->is_paced, false);
 }
 
 void journal_base_report_growth(struct journal_base *base, uint64_t bytes)

@@ -123,6 +123,11 @@ void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t p
         writer_request_work(writer);
 }
 
+void journal_writer_hurry_checkpoint(struct journal_writer *writer)
+{
+    atomic_store(&writer->hurries_checkpoint, true);
+}
+
 bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position)
 {
     uint64_t end;

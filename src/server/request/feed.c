@@ -140,14 +140,6 @@ uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored)
     return stored;
 }
 
-bool feed_is_catching_up(const struct feed *feed)
-{
-    for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->subscribed) && !atomic_load(&at->awaited))
-            return true;
-    return false;
-}
-
 uint64_t feed_request_count(const struct feed *feed)
 {
     return atomic_load(&feed->confirmation_requests);

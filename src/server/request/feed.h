@@ -88,9 +88,6 @@ void feed_wake_others(struct feed *feed, const struct receiver *receiver);
 /** Returns the position up to which replies may have been sent, given that `stored` bounds it. Read `stored` before the call. Thread-safe. */
 uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored);
 
-/** Returns true if a receiver is subscribed, but replies do not wait for it yet. Thread-safe. */
-bool feed_is_catching_up(const struct feed *feed);
-
 /** Returns the number of confirmation requests so far. Reread it after feed_start_awaiting(), since the receiver is not woken for earlier ones. */
 uint64_t feed_request_count(const struct feed *feed);
 

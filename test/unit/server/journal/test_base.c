@@ -15,7 +15,7 @@
 static struct env {
     struct fixture *fixture;
     struct config config;
-    struct receiver journal, partner;
+    struct receiver journal;
     struct feed *feed;
     struct journal_base *base;
     sem_t recorded;
@@ -23,15 +23,33 @@ static struct env {
     uint64_t largest_slice; /* most bytes that were pending at such a request */
     uint64_t growth;        /* reported at each request */
     bool is_stalled;        /* the journal confirms nothing */
+    bool hurries;           /* journal_base_hurry() is called at each request */
+    uint32_t small_writes;  /* writes of clients, each with its own request, that follow the next request of the base */
+    bool is_writing;
 } env;
+
+static void write_as_clients(void)
+{
+    env.is_writing = true;
+    for (; env.small_writes > 0; env.small_writes--) {
+        DONE(segment_write(env.fixture->segment, 0, 0, 16, "sixteen bytes ..", true));
+        (void)feed_request(env.feed, feed_position(env.feed), false);
+    }
+    env.is_writing = false;
+}
 
 /** Runs on the base's thread. */
 static void wake_cb(struct receiver *receiver, bool spins UNUSED)
 {
     uint64_t end = feed_position(env.feed), pending = end - atomic_load(&receiver->stored);
+    if (env.is_writing)
+        return;
     env.waits++;
     env.largest_slice = pending > env.largest_slice ? pending : env.largest_slice;
     journal_base_report_growth(env.base, env.growth);
+    if (env.hurries)
+        journal_base_hurry(env.base);
+    write_as_clients();
     if (!env.is_stalled)
         atomic_store(&receiver->stored, end);
 }
@@ -59,7 +77,6 @@ static int setup(void **state UNUSED)
     if (feed_open(&env.feed, &(struct feed_options){.config = &env.config, .segment = segment, .confirmed = confirmed_cb}, &err) != MCOMP_OK)
         return -1;
     feed_add_receiver(env.feed, &env.journal);
-    feed_add_receiver(env.feed, &env.partner);
     (void)feed_subscribe(env.feed, &env.journal, true);
     (void)feed_start_awaiting(env.feed, &env.journal);
     return journal_base_start(&env.base, segment, env.feed, recorded_cb, NULL, &err) == MCOMP_OK ? 0 : -1;
@@ -105,10 +122,16 @@ static void hurries_if_the_journal_fills_up(void **state UNUSED)
     assert_int_equal(record_base(true), 1);
 }
 
-static void hurries_for_a_copy_that_is_not_in_sync(void **state UNUSED)
+static void hurries_on_request(void **state UNUSED)
 {
-    (void)feed_subscribe(env.feed, &env.partner, false);
-    assert_int_equal(record_base(true), 0);
+    env.hurries = true;
+    assert_int_equal(record_base(true), 1);
+}
+
+static void hurries_if_small_writes_could_fill_the_backup(void **state UNUSED)
+{
+    env.small_writes = 20000;
+    assert_int_equal(record_base(true), 1);
 }
 
 static void does_not_wait_for_ever(void **state UNUSED)
@@ -123,7 +146,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(waits_after_each_slice, setup, teardown),
         cmocka_unit_test_setup_teardown(an_urgent_base_never_waits, setup, teardown),
         cmocka_unit_test_setup_teardown(hurries_if_the_journal_fills_up, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_for_a_copy_that_is_not_in_sync, setup, teardown),
+        cmocka_unit_test_setup_teardown(hurries_on_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(hurries_if_small_writes_could_fill_the_backup, setup, teardown),
         cmocka_unit_test_setup_teardown(does_not_wait_for_ever, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
