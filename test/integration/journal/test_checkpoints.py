@@ -33,7 +33,8 @@ class Checkpoints(unittest.TestCase):
             base = header_field(grid, BASE_POSITION_AT)
             with open(f"{grid.disk}/slow", "wb"):
                 pass
-            node.call("write", address=0, data=data[:8])  # waits for a sync, which includes part of the checkpoint
+            for _ in range(4):  # Each write waits for a sync, which includes a few more slices of the checkpoint.
+                node.call("write", address=0, data=data[:8])
             interrupt()
             is_unfinished = header_field(grid, UNFINISHED_AT)
             os.unlink(f"{grid.disk}/slow")
