@@ -33,6 +33,7 @@ struct journal {
     struct journal_cursor synced;    /* `cursor` as of the last sync */
     uint64_t durable_position;       /* a replay that stops before this position has found damage */
     uint64_t unwritten_offset;       /* from this offset on, the file may be allocated but unwritten */
+    uint64_t mean_block_bytes;       /* moving average of the length of the blocks written */
     uint64_t last_ns;                /* time of the last block that was read, or written with records */
     uint64_t lost_position, lost_ns; /* after DATA_LOSS: end position and time of the newest block that is known to have existed */
     uint64_t read;                   /* total length of the blocks read, to detect a cycle */

@@ -23,7 +23,7 @@
 #include "storage/journal/internal.h"
 
 #define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
-#define AHEAD_BLOCK_BYTES (64u << 10) /* only blocks up to this length trigger zeroing ahead of the cursor */
+#define AHEAD_BLOCK_BYTES (16u << 10) /* for blocks that are longer on average, writing everything twice costs more than it saves */
 #define HUGE_PAGE_BYTES (2u << 20)
 
 static const uint8_t zeros[JOURNAL_PAGE];
@@ -523,7 +523,8 @@ static bool write_zeros_ahead(struct journal *journal, size_t length)
 {
     struct iovec parts[AHEAD_PAGES];
     uint64_t from = journal->cursor.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
-    if (from <= journal->unwritten_offset || length > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
+    journal->mean_block_bytes = (7 * journal->mean_block_bytes + length) / 8;
+    if (from <= journal->unwritten_offset || journal->mean_block_bytes > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
         journal->unwritten_offset = from > journal->unwritten_offset ? from : journal->unwritten_offset;
         return true;
     }
