@@ -62,7 +62,7 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
         return true;
     if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
-        awaiting->ticket = (awaiting->binds ? feed_request_all : feed_request)(feed, position, spin_for_backup_start(conn->io, position));
+        awaiting->ticket = group_commit_request(conn->io, position, awaiting->binds);
         awaiting->asked = bytes;
     }
     conn_start_awaiting(conn);

@@ -332,6 +332,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
         ev_set_userdata(io->loop, io);
         ev_set_loop_release_cb(io->loop, before_poll_cb, after_poll_cb);
         spin_for_backup_open(io, flush_confirmed);
+        group_commit_open(io);
     }
     TAILQ_INIT(&io->new_conns);
     TAILQ_INIT(&io->conns);

@@ -11,6 +11,7 @@
 #include "base/lock_guard.h"
 #include "base/log_limit.h"
 #include "server/conn/fair_queue.h"
+#include "server/conn/group_commit.h"
 #include "server/monitor/scheduling_delay.h"
 #include "server/replication/spin_for_backup.h"
 #include "server/server.h"
@@ -44,6 +45,7 @@ struct io_thread {
     uint32_t parked_count, parked_requests; /* Number of parked connections, and of those with a request awaiting admission (0 if nothing is in flight). */
     LIST_HEAD(, conn) awaiting; /* Connections whose output awaits confirmation by the backup or journal. */
     struct spin_for_backup spin_for_backup; /* State for busy-polling the backup's confirmation. */
+    struct group_commit group_commit;
     struct task *name_waiters, *last_name_waiter; /* Retained requests that wait for the name table, oldest first. */
     struct conn *resuming;     /* The parked connection that is currently being resumed. */
     uint32_t retained, in_flight; /* Retained and in-flight requests of all connections. */

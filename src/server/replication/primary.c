@@ -107,14 +107,6 @@ static bool can_send(const struct primary *primary)
     return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary) && !primary->has_exited;
 }
 
-/** Returns true if the next message should wait until the backup reports the sync in progress. It could not write the records before that anyway, and one
- *  message per sync costs both processes less than many. A reply that does not depend on the backup's disk is never held up. */
-static bool should_defer_send(const struct primary *primary)
-{
-    return atomic_load(&primary->mode) == PARTNER_PAIRED && !atomic_load(&primary->stopping) &&
-           record_sender_can_defer(&primary->sender, atomic_load(&primary->receiver.urgent));
-}
-
 /** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
 static void flush_cb(struct receiver *receiver, bool polls)
 {
@@ -122,7 +114,7 @@ static void flush_cb(struct receiver *receiver, bool polls)
     bool wake = true;
     if (pthread_mutex_trylock(&primary->awake_lock) == 0) {
         if (can_send(primary))
-            wake = record_sender_send_inline(&primary->sender, feed_request_count(primary->options.feed), polls, should_defer_send(primary));
+            wake = record_sender_send_inline(&primary->sender, feed_request_count(primary->options.feed), polls);
         pthread_mutex_unlock(&primary->awake_lock);
     }
     if (wake)
@@ -238,10 +230,8 @@ static void send_all(struct primary *primary)
 {
     if (primary->options.journal && atomic_load(&primary->mode) == PARTNER_RESYNCING) /* the ring keeps a resync's records until our journal has them, too */
         feed_wake_others(primary->options.feed, &primary->receiver);
-    if (!primary->recording || should_defer_send(primary))
-        return;
-    if (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) || atomic_load(&primary->mode) == PARTNER_RESYNCING ||
-        atomic_load(&primary->stopping))
+    if (primary->recording && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
+                               atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
         schedule_retry(primary, POLL_RECORDS_S);
 }
 

@@ -127,24 +127,18 @@ bool record_sender_has_full_message(const struct record_sender *sender)
     return segment_changes_end(sender->segment) - sender->next >= MESSAGE_BYTES;
 }
 
-bool record_sender_can_defer(const struct record_sender *sender, uint64_t urgent)
-{
-    return sender->partner.has_journal && sender->partner.synced < sender->next && urgent <= sender->last_confirmation &&
-           !record_sender_has_full_message(sender);
-}
-
 uint64_t record_sender_last_progress_ns(const struct record_sender *sender)
 {
     const struct stream *stream = dialler_stream(&sender->dialler, sender->node);
     return stream->unsent > 0 ? stream->active_ns : 0;
 }
 
-bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls, bool defers)
+bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
     if (!polls || !record_sender_is_waiting(sender)) /* a thread that sent earlier may not be polling */
         stream_hush(stream, polls);
-    if (sender->in_flight > 0 || defers)
+    if (sender->in_flight > 0)
         return false;
     stream_borrow(stream);
     bool again = record_sender_send(sender, confirmation);

@@ -93,16 +93,13 @@ static inline bool record_sender_is_waiting(const struct record_sender *sender)
 /** Returns true if there are enough unsent records to fill a message. */
 bool record_sender_has_full_message(const struct record_sender *sender);
 
-/** Returns true if the partner is going to report a sync, the confirmation request `urgent` has been sent, and the unsent records do not fill a message. */
-bool record_sender_can_defer(const struct record_sender *sender, uint64_t urgent);
-
 /** Returns when the partner last accepted part of a pending message, or 0 if no output is pending. */
 uint64_t record_sender_last_progress_ns(const struct record_sender *sender);
 
-/** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight and `defers` is not set; otherwise the pending
- *  acknowledgement or sync report triggers the next send. Set `polls` if the caller will read the response with record_sender_poll(), so that it need not
+/** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the pending
+ *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_poll(), so that it need not
  *  wake the loop. Returns true if the loop must be woken. */
-bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls, bool defers);
+bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls);
 
 /** Processes pending acknowledgements on a thread other than the loop's. Returns true if the loop must be woken. */
 bool record_sender_poll(struct record_sender *sender);

@@ -168,25 +168,25 @@ static bool is_any_awaited(const struct feed *feed, bool all)
     return false;
 }
 
-static void mark_urgent(struct receiver *receiver, uint64_t confirmation)
+struct feed_ticket feed_issue_ticket(struct feed *feed, uint64_t position, bool all)
 {
-    uint64_t last = atomic_load(&receiver->urgent);
-    while (last < confirmation && !atomic_compare_exchange_weak(&receiver->urgent, &last, confirmation))
-        continue;
+    if (!is_any_awaited(feed, all) && !atomic_load(&feed->deposed))
+        return (struct feed_ticket){0};
+    return (struct feed_ticket){all && DEFECT(VOTE_UNSYNCED) ? 0 : position, atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
+}
+
+void feed_wake_awaited(struct feed *feed, bool spins)
+{
+    for (struct receiver *at = feed->receivers; at; at = at->next)
+        if (atomic_load(&at->awaited))
+            at->wake(at, spins);
 }
 
 static struct feed_ticket request_confirmation(struct feed *feed, uint64_t position, bool spins, bool all)
 {
-    if (!is_any_awaited(feed, all) && !atomic_load(&feed->deposed))
-        return (struct feed_ticket){0};
-    struct feed_ticket ticket = {position, atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
-    for (struct receiver *at = feed->receivers; at; at = at->next) {
-        if (!atomic_load(&at->awaited))
-            continue;
-        if (position <= atomic_load(&at->stored))
-            mark_urgent(at, ticket.confirmation);
-        at->wake(at, spins);
-    }
+    struct feed_ticket ticket = feed_issue_ticket(feed, position, all);
+    if (ticket.confirmation != 0)
+        feed_wake_awaited(feed, spins);
     return ticket;
 }
 
@@ -197,7 +197,7 @@ struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins
 
 struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins)
 {
-    return request_confirmation(feed, DEFECT(VOTE_UNSYNCED) ? 0 : position, spins, true);
+    return request_confirmation(feed, position, spins, true);
 }
 
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket)

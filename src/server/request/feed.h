@@ -25,7 +25,6 @@ struct receiver {
     _Atomic uint64_t stored;   /* Records before this position are stored safely. */
     _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
     _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
-    _Atomic uint64_t urgent;   /* Set by the feed: the last confirmation request that needed only an answer, since its records were already stored. */
     /* private to feed.c */
     _Atomic bool awaited;      /* Replies wait for this receiver. */
     _Atomic bool subscribed;   /* Set between feed_subscribe() and feed_unsubscribe(). */
@@ -102,6 +101,10 @@ struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins
 
 /** Like feed_request(), but also waits for asynchronous receivers. Use it for replies that other nodes act on. */
 struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins);
+
+/** The two halves of feed_request(), or with `all` of feed_request_all(), for a thread that wakes the receivers once for several tickets. */
+struct feed_ticket feed_issue_ticket(struct feed *feed, uint64_t position, bool all);
+void feed_wake_awaited(struct feed *feed, bool spins);
 
 /** Returns true if the ticket is confirmed. Thread-safe. */
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket);

@@ -172,23 +172,6 @@ class Responses(unittest.TestCase):
                     if succeeds(connection):
                         self.assertNotEqual(grid.status(1, side).get("copies"), 2, f"a {operation} has not waited for the backup")
 
-    def test_records_wait_for_the_sync_of_the_backup_but_reads_do_not(self):
-        def reads_before_the_backup_is_removed():  # a slow machine may miss that time, so this is repeated
-            with Pair() as grid, contextlib.ExitStack() as stack:
-                side = grid.primary(1)
-                first, second, reader = (stack.enter_context(grid.connect(side)) for _ in range(3))
-                with grid.fault(1 - side, "stuck"):
-                    first.send("write", address=grid.size, data=b"being synced")
-                    idle(QUIET_S)
-                    second.send("write", address=grid.size + STRIPE, data=b"next round")
-                    idle(QUIET_S)
-                    is_deferred = grid.has_in_memory(side, b"next round") and not grid.has_in_memory(1 - side, b"next round")
-                    reader.send("read", address=grid.size + 2 * STRIPE, length=8)
-                    has_read = succeeds(reader) and grid.status(1, side).get("copies") == 2
-                return is_deferred and has_read and succeeds(first) and succeeds(second)
-
-        wait_until(reads_before_the_backup_is_removed, what="a read that overtakes a deferred write")
-
     def test_follower_becomes_the_backup_only_after_its_sync(self):
         with Pair() as grid:
             grid.stop_side(SECOND)

@@ -22,6 +22,7 @@ mcomp_unit_test(server_job_queue structures/test_job_queue.c LINK segment_fixtur
 mcomp_unit_test(server_multi_step structures/test_multi_step.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_structure_count structures/test_structure_count.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_primary replication/test_primary.c replication/backup_peer.c LINK segment_fixture mcomp_server)
+mcomp_unit_test(server_group_commit conn/test_group_commit.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_disk_watch replication/test_disk_watch.c LINK mcomp_server)
 target_link_options(test_server_primary PRIVATE -Wl,--wrap=record_sender_last_progress_ns)
 mcomp_unit_test(server_failover replication/test_failover.c LINK mcomp_server)
