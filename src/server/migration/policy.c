@@ -327,6 +327,19 @@ static enum mcomp_status report_no_space(struct growth *growth)
                           context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
 }
 
+/** Zeroes and frees a dropped region on a node that responds. It may be what another node's migration has left, and is zeroing slowly. Returns true if
+ *  there was one. */
+static bool free_dropped_region(struct migration_context *context)
+{
+    const struct region_directory *directory = &context->directory;
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+        if (entry->state == REGION_DROPPED && peers_probe(context, entry->info.address) == MCOMP_OK &&
+            region_clear_dropped(&context->call, directory, entry->info.id) == MCOMP_OK)
+            return true;
+    }
+    return false;
+}
+
 /** Returns how many bytes the structure may gain for this demand. */
 static uint64_t find_allowance(const struct growth *growth, enum space_need need)
 {
@@ -373,6 +386,8 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     }
     context->has_raw_data = context->has_other_rights = false;
     status = meet_demand(&growth, demand);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && demand->need != SPACE_SHORT && free_dropped_region(context))
+        status = migration_fail(context, MCOMP_ABORTED, "a dropped region has just been freed");
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_quota && is_for_full_part(context, demand))
         status = use_up_quota(&growth);
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.obstacle.status != MCOMP_OK)

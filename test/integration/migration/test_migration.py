@@ -17,6 +17,7 @@ KIB, MIB = 1 << 10, 1 << 20
 SIZE = 16 * MIB
 COMMITTED, PREPARED, ABORTED, BUSY, FULL = 1, 2, 3, 1, 4
 SEAL_AT, ENTRY_COPY_AT = 56, 1024
+ENTRY_BYTES, STATE_AT, DROPPED = 256, 8, 2  # in the region directory
 LOOK_AGAIN = ("NOT_FOUND", "ABORTED")
 VALUE = {"data": bytes(range(250)) * 12}
 LONG_VALUE = {"data": bytes(range(250)) * 80}
@@ -508,6 +509,19 @@ class Policy(MigrationTestCase):
             self.grid.mcomp("dict", "put", f"tenant{i}", "a", "1")
             self.grid.mcomp("jobs", "put", f"tenant{i}", "1")
         self.assertEqual(len(self.regions()), 2 * tenants)
+
+    def test_memory_that_is_still_being_zeroed_counts_as_space(self):
+        self.start(nodes=2)
+        part = self.create("dict/d")
+        self.fill_node(0, MIB + 64)
+        self.fill_node(1, 0)
+        self.call(1, "write", address=self.size, data=b"old data")
+        directory_end = 2 * self.size - 4 * KIB
+        entries = [directory_end - slot * ENTRY_BYTES for slot in range(1, 9)]
+        entry = next(address for address in entries if b"filler-1" in self.read(address, ENTRY_BYTES))
+        self.assertEqual(self.call(1, "write", address=entry + STATE_AT, data=struct.pack("<I", DROPPED))["status"], "OK")
+        self.assertEqual(self.put_keys("dict/d", part, range(500))["address"] // self.size, 1)
+        self.assert_keys("dict/d", range(500))
 
 
 if __name__ == "__main__":
