@@ -120,6 +120,8 @@ class MigrationTrigger:
         self.grid.mcomp("region", "drop", "obstacle", check=False)
         if get_region(self.grid, "dict/cache")["address"] == before["address"]:
             raise RuntimeError("the cache has grown without a migration")
+        self.grid.mcomp("region", "create", "vacated", 4096, "--at", before["address"])  # returns once the old memory is zeroed
+        self.grid.mcomp("region", "drop", "vacated")
 
     def grow(self) -> None:
         self.grid.mcomp("region", "grow", "dict/cache", self.length + (1 << 20))
