@@ -151,7 +151,7 @@ static bool commit_step(struct job_batch *batch, struct multi_stripe_step *locks
     struct step_store stores[STEP_STORES_MAX];
     struct jobs_step_input view;
     struct jobs_change change;
-    uint32_t block;
+    uint32_t block = 0;
     if (!load_view(batch, locks, step, &view, &block))
         return false;
     struct job_block_cache *cache = job_queue_load_cache(batch->executor->node, &batch->structure, block, &view);
