@@ -336,7 +336,7 @@ class Misconfiguration(unittest.TestCase):
             code, output = mcomp(grid.config, "read", "0", "8", certificate=Certificate(admin.cert, admin.key, root.ca))
             self.assertEqual(code, 0, output)
             shown = subprocess.run(["openssl", "s_client", "-showcerts", "-connect", f"127.0.0.1:{grid.port()}"], stdin=subprocess.DEVNULL,
-                                   capture_output=True, text=True, timeout=PATIENCE_S, check=False).stdout
+                                   capture_output=True, errors="replace", timeout=PATIENCE_S, check=False).stdout
             self.assertEqual(re.findall(r"^ *\d s:CN ?= ?(.*)", shown, re.MULTILINE), ["node/0", f"{grid.name} CA"])
 
     def test_client_rejects_a_node_from_another_ca(self) -> None:
