@@ -194,7 +194,7 @@ void journal_base_begin_paced(struct journal_base *base)
     begin_job(base, JOURNAL_JOB_BASE, 0, true);
 }
 
-void journal_base_hurry(struct journal_base *base)
+void journal_base_expedite(struct journal_base *base)
 {
     atomic_store(&base->is_paced, false);
 }

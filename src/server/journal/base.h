@@ -40,7 +40,7 @@ void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_
 void journal_base_begin_paced(struct journal_base *base);
 
 /** Ends the pacing of the current job. Any thread. */
-void journal_base_hurry(struct journal_base *base);
+void journal_base_expedite(struct journal_base *base);
 
 /** Reports by how many bytes the journal has grown since the base began, including the padding of blocks. Any thread. */
 void journal_base_report_growth(struct journal_base *base, uint64_t bytes);

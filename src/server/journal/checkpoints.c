@@ -125,8 +125,8 @@ void writer_manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
     atomic_store_explicit(&writer->used, used_bytes(journal), memory_order_relaxed);
-    if (atomic_load(&writer->hurries_checkpoint) && atomic_exchange(&writer->hurries_checkpoint, false) && writer->job == JOURNAL_JOB_BASE)
-        journal_base_hurry(writer->base);
+    if (atomic_load(&writer->expedites_checkpoint) && atomic_exchange(&writer->expedites_checkpoint, false) && writer->job == JOURNAL_JOB_BASE)
+        journal_base_expedite(writer->base);
     if (writer->job == JOURNAL_JOB_BASE) {
         journal_base_report_growth(writer->base, bytes_since(journal, &writer->begin));
         finish_base(writer);

@@ -123,9 +123,9 @@ void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t p
         writer_request_work(writer);
 }
 
-void journal_writer_hurry_checkpoint(struct journal_writer *writer)
+void journal_writer_expedite_checkpoint(struct journal_writer *writer)
 {
-    atomic_store(&writer->hurries_checkpoint, true);
+    atomic_store(&writer->expedites_checkpoint, true);
 }
 
 bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position)

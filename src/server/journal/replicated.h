@@ -47,7 +47,7 @@ uint64_t journal_writer_committed_for_partner(const struct journal_writer *write
 void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t position);
 
 /** Lets the running checkpoint, if any, finish at full speed. */
-void journal_writer_hurry_checkpoint(struct journal_writer *writer);
+void journal_writer_expedite_checkpoint(struct journal_writer *writer);
 
 /** Returns true if a checkpoint is running that a partner cannot use if its records start at `position`, or if this journal has none yet. */
 bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position);

@@ -60,7 +60,7 @@ struct journal_writer {
     _Atomic uint32_t wanted_flags, stored_flags; /* enum journal_flag */
     _Atomic uint64_t checkpoint_request; /* 1 + the position of a pending journal_writer_request_checkpoint(), or 0 */
     _Atomic uint64_t checkpoint_from;    /* position from which a partner needs the records to use the running checkpoint; UINT64_MAX if none is needed */
-    _Atomic bool hurries_checkpoint;     /* a journal_writer_hurry_checkpoint() is pending */
+    _Atomic bool expedites_checkpoint;   /* a journal_writer_expedite_checkpoint() is pending */
     _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
     _Atomic bool stopping;          /* the server is shutting down */
     _Atomic bool must_exit;         /* no thread changes the segment any more */

@@ -15,7 +15,7 @@ struct request_counter {
     const void *arg;
 };
 
-/** Used only by the migration thread. */
+/** Tracks the duration of the current step, and whether clients were active during it. Used only by the migration thread. */
 struct pacer {
     struct migration_shared *shared; /* borrowed */
     struct request_counter counter;

@@ -316,7 +316,7 @@ static void check_partner_journal(struct primary *primary)
     if (partner->wants_checkpoint)
         journal_writer_request_checkpoint(primary->options.journal, partner->synced);
     if (primary->options.journal && atomic_load(&primary->mode) != PARTNER_PAIRED) /* it may have to wait for a checkpoint to become the backup */
-        journal_writer_hurry_checkpoint(primary->options.journal);
+        journal_writer_expedite_checkpoint(primary->options.journal);
     if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING && atomic_load(&primary->awaits_checkpoint) &&
         journal_writer_clear_fork(primary->options.journal)) {
         atomic_store(&primary->awaits_checkpoint, false);

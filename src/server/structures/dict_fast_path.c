@@ -55,7 +55,7 @@ struct batch {
     struct segment_mapping mapping;
     struct dict_read_bitmap *reads; /* The node's read bitmaps, or NULL if no request is for a cache. */
     uint32_t session;               /* The session that this thread has locked, or NO_SESSION. */
-    uint32_t session_changes;       /* Value of `changes` when it was locked. */
+    uint32_t session_changes;       /* Value of `changes` when `session` was locked. */
     uint32_t gets, changes;         /* Number of requests executed. */
     uint32_t target_count;
     uint64_t read_bytes, written_bytes;

@@ -23,7 +23,7 @@ static struct env {
     uint64_t largest_slice; /* most bytes that were pending at such a request */
     uint64_t growth;        /* reported at each request */
     bool is_stalled;        /* the journal confirms nothing */
-    bool hurries;           /* journal_base_hurry() is called at each request */
+    bool expedites;         /* journal_base_expedite() is called at each request */
     uint32_t small_writes;  /* writes of clients, each with its own request, that follow the next request of the base */
     bool is_writing;
 } env;
@@ -47,8 +47,8 @@ static void wake_cb(struct receiver *receiver, bool spins UNUSED)
     env.waits++;
     env.largest_slice = pending > env.largest_slice ? pending : env.largest_slice;
     journal_base_report_growth(env.base, env.growth);
-    if (env.hurries)
-        journal_base_hurry(env.base);
+    if (env.expedites)
+        journal_base_expedite(env.base);
     write_as_clients();
     if (!env.is_stalled)
         atomic_store(&receiver->stored, end);
@@ -116,19 +116,19 @@ static void an_urgent_base_never_waits(void **state UNUSED)
     assert_int_equal(record_base(false), 0);
 }
 
-static void hurries_if_the_journal_fills_up(void **state UNUSED)
+static void stops_pausing_if_the_journal_fills_up(void **state UNUSED)
 {
     env.growth = UINT64_C(1) << 30;
     assert_int_equal(record_base(true), 1);
 }
 
-static void hurries_on_request(void **state UNUSED)
+static void stops_pausing_on_request(void **state UNUSED)
 {
-    env.hurries = true;
+    env.expedites = true;
     assert_int_equal(record_base(true), 1);
 }
 
-static void hurries_if_small_writes_could_fill_the_backup(void **state UNUSED)
+static void stops_pausing_if_small_writes_could_fill_the_backup(void **state UNUSED)
 {
     env.small_writes = 20000;
     assert_int_equal(record_base(true), 1);
@@ -145,9 +145,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(waits_after_each_slice, setup, teardown),
         cmocka_unit_test_setup_teardown(an_urgent_base_never_waits, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_if_the_journal_fills_up, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_on_request, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_if_small_writes_could_fill_the_backup, setup, teardown),
+        cmocka_unit_test_setup_teardown(stops_pausing_if_the_journal_fills_up, setup, teardown),
+        cmocka_unit_test_setup_teardown(stops_pausing_on_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(stops_pausing_if_small_writes_could_fill_the_backup, setup, teardown),
         cmocka_unit_test_setup_teardown(does_not_wait_for_ever, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

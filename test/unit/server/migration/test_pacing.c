@@ -52,7 +52,7 @@ static void pauses_only_on_a_busy_node(void **state UNUSED)
     assert_false(pauses_after(4));
 }
 
-static void hurries_once_a_step_waits(void **state UNUSED)
+static void stops_pausing_once_a_step_waits(void **state UNUSED)
 {
     queue_demand(SPACE_SHORT);
     take_demand();
@@ -61,7 +61,7 @@ static void hurries_once_a_step_waits(void **state UNUSED)
     assert_false(pauses_after(100));
 }
 
-static void hurries_for_a_full_part(void **state UNUSED)
+static void stops_pausing_for_a_full_part(void **state UNUSED)
 {
     queue_demand(SPACE_FULL);
     take_demand();
@@ -72,8 +72,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(pauses_only_on_a_busy_node, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_once_a_step_waits, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurries_for_a_full_part, setup, teardown),
+        cmocka_unit_test_setup_teardown(stops_pausing_once_a_step_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(stops_pausing_for_a_full_part, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
