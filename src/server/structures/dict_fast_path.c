@@ -77,7 +77,9 @@ static bool load_header(const struct batch *batch, struct batch_target *target, 
     if (structure.offset % STRIPE_BYTES + DICT_CLOCK_END > STRIPE_BYTES || structure.offset % DICT_WORD_BYTES != 0 ||
         !stripe_stamp_take(&target->stamp, batch->mapping.stripes, structure.offset))
         return false;
+    optimistic_loads_begin();
     memcpy(header, batch->mapping.bytes + structure.offset, DICT_HEADER_BYTES);
+    optimistic_loads_end();
     return stripe_stamp_is_current(&target->stamp) && dict_lookup_parse_header(&structure, header, &target->dict, &err) == MCOMP_OK &&
            (structure.offset + target->dict.first) % STRIPE_BYTES == 0;
 }
@@ -148,8 +150,10 @@ static bool locate_block(const struct batch *batch, struct key_location *locatio
     uint32_t block = dict->current;
     if (!stripe_stamp_take(&location->slot_stamp, batch->mapping.stripes, location->slot_offset))
         return false;
+    optimistic_loads_begin();
     if (!target->is_log)
         block = dict_block_of_slot(dict, location->slot, le32_get(batch->mapping.bytes + location->slot_offset));
+    optimistic_loads_end();
     atomic_signal_fence(memory_order_seq_cst); /* The table's word may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return false;
@@ -189,7 +193,9 @@ static unsigned locate_keys(struct batch *batch, const struct request *requests,
         found++;
     for (unsigned i = 0; i < found; i++) {
         struct key_location *location = &locations[i];
+        optimistic_loads_begin();
         location->entry_offset = keys[i].kind == WIRE_STEP_APPEND ? 0 : dict_prefetch_entry(batch->mapping.bytes + location->block_offset, location->hash);
+        optimistic_loads_end();
         if (keys[i].kind != WIRE_STEP_GET)
             prefetch_for_change(&batch->mapping, &keys[i].lane, location->block_offset + location->entry_offset);
         else if (batch->reads)
@@ -201,7 +207,9 @@ static unsigned locate_keys(struct batch *batch, const struct request *requests,
 /** The last pass of prefetching, which runs just one request ahead because entries may be long. */
 static inline void prefetch_remainder(const struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
 {
+    optimistic_loads_begin();
     uint32_t second = dict_prefetch_remainder(batch->mapping.bytes + location->block_offset, location->entry_offset);
+    optimistic_loads_end();
     if (key->kind != WIRE_STEP_GET)
         __builtin_prefetch(&batch->mapping.writes[(location->block_offset + second) / PAGE_BYTES], 1);
 }
@@ -221,7 +229,9 @@ static __attribute__((noinline)) bool load_clock(const struct batch *batch, stru
     if (target->is_log) {
         target->time = (struct structure_time){.now_us = system_wall_us()};
     } else {
+        optimistic_loads_begin();
         memcpy(&clock, batch->mapping.bytes + target->offset + DICT_CLOCK_AT, sizeof clock);
+        optimistic_loads_end();
         if (!stripe_stamp_is_current(&target->stamp))
             return false;
         target->time = structure_time_of(&clock);
@@ -245,7 +255,9 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
     struct wire_dict_entry found;
     if (!stripe_stamp_take(&stamp, batch->mapping.stripes, location->block_offset))
         return false;
+    optimistic_loads_begin();
     enum dict_status status = dict_get(block, target->dict.generation, location->hash, key->key, key->key_bytes, 0, &entry);
+    optimistic_loads_end();
     if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* Rate limiters and long values need the general path. */
         return false;
     if (status == DICT_DONE)
@@ -257,7 +269,9 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
         found.left_ms = entry.expiry_ms - now_ms;
         status = entry.expiry_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
+    optimistic_loads_begin();
     uint8_t *end = wire_put_get_response(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
+    optimistic_loads_end();
     if (!stripe_stamp_is_current(&stamp) || !is_location_current(location))
         return false;
     if (batch->reads && status == DICT_DONE) /* Marking an entry that is not in a cache is harmless. */

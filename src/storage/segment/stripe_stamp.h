@@ -26,12 +26,34 @@ struct stripe_stamp {
     uint64_t sequence;
 };
 
-/** Stamps the stripe that contains `offset`. Returns false if it is being written or has locked lines, and always under ThreadSanitizer. */
+/** Stamps the stripe that contains `offset`. Returns false if it is being written or has locked lines. */
 static inline bool stripe_stamp_take(struct stripe_stamp *stamp, const struct stripe *stripes, uint64_t offset)
 {
     stamp->stripe = &stripes[offset >> STRIPE_SHIFT];
     stamp->sequence = atomic_load_explicit(&stamp->stripe->sequence, memory_order_acquire);
-    return !COPY_ATOMICALLY && !(stamp->sequence & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED));
+    return !(stamp->sequence & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED));
+}
+
+#if COPY_ATOMICALLY /* ThreadSanitizer's runtime defines these, but has no header for them. */
+void AnnotateIgnoreReadsBegin(const char *file, int line);
+void AnnotateIgnoreReadsEnd(const char *file, int line);
+#endif
+
+/** Starts loads from an unlocked stripe, which race with writers by design. ThreadSanitizer ignores all of this
+ *  thread's accesses until optimistic_loads_end(), so enclose nothing else. Does nothing in other builds. */
+static inline void optimistic_loads_begin(void)
+{
+#if COPY_ATOMICALLY
+    AnnotateIgnoreReadsBegin(__FILE__, __LINE__);
+#endif
+}
+
+static inline void optimistic_loads_end(void)
+{
+#if COPY_ATOMICALLY
+    AnnotateIgnoreReadsEnd(__FILE__, __LINE__);
+    __sync_synchronize(); /* copy_fence_after_loads() is empty in this build. */
+#endif
 }
 
 /** Returns true if no writer has been in the stripe since it was stamped. */

@@ -122,6 +122,11 @@ static void *fill(void *arg)
             put_by_general_path(&with, &batch.key[i++]);
             filler->slow_puts++;
         }
+        /* These gets race with the other threads' puts. Each one finds its value, or is declined. */
+        struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
+        make_batch(&batch, WIRE_STEP_GET, filler->number, first, NULL);
+        uint32_t found = dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply);
+        MC_ASSERT((size_t)(reply.at - replies) / VALUE_BYTES == found);
     }
     MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->fast_puts && stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->fast_puts);
     free(stats);
@@ -141,7 +146,7 @@ static void check_all(const struct executor *with)
     DONE(dictionary_read_header(with, &at, &dict, &err));
     DONE(structure_count(with, &at, &dict, &counts, &err));
     assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
-    for (uint32_t i = 0; i < FIXTURE_WRITERS * BATCHES && !UNDER_TSAN; i++) {
+    for (uint32_t i = 0; i < FIXTURE_WRITERS * BATCHES; i++) {
         struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
         make_batch(&batch, WIRE_STEP_GET, i / BATCHES, i % BATCHES * BATCH, NULL);
         assert_int_equal(dict_fast_path_execute(with, batch.request, batch.key, BATCH, &reply), BATCH);
@@ -177,7 +182,7 @@ static void no_put_is_lost(void **state)
         check_all(&with);
     }
     print_message("%u puts took the fast path, %u did not\n", fast_puts, slow_puts);
-    assert_true(slow_puts > 0 && (fast_puts > slow_puts || UNDER_TSAN)); /* Some puts found their block full. */
+    assert_true(slow_puts > 0 && fast_puts > slow_puts); /* Some puts found their block full. */
     close_node(&node);
 }
 
@@ -218,15 +223,14 @@ static void puts_follow_entries_that_move(void **state)
     mover = &second;
     struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
     uint32_t done = dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply);
-    assert_true(!mover || UNDER_TSAN); /* ThreadSanitizer builds never take the fast path. */
-    mover = NULL;
+    assert_null(mover);
     assert_int_equal(done, 0);
     for (uint32_t i = 0; i < BATCH; i++)
         put_by_general_path(&with, &batch.key[i]);
     make_batch(&batch, WIRE_STEP_GET, 0, 0, NULL);
     reply.at = replies;
-    assert_int_equal(dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply), UNDER_TSAN ? 0 : BATCH);
-    assert_true(UNDER_TSAN || reply.at - replies > BATCH * VALUE_BYTES);
+    assert_int_equal(dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply), BATCH);
+    assert_true(reply.at - replies > BATCH * VALUE_BYTES);
     close_node(&node);
 }
 
@@ -296,7 +300,7 @@ static void recorded_changes_reach_the_copy(void **state)
         memset(value, 'a' + (int)i, sizeof value);
         make_changes(&recording, &batch, value_bytes[i]);
         start = segment_changes_end(recording.node.segment);
-        assert_int_equal(run_fast_path(&recording, &batch), UNDER_TSAN ? 0 : BATCH);
+        assert_int_equal(run_fast_path(&recording, &batch), BATCH);
         follower_consume_all(follower);
         follower_assert_equal(follower);
     }
@@ -329,7 +333,7 @@ static void declined_changes_record_nothing(void **state)
     assert_int_equal(segment_changes_end(segment), end);
     batch.key[0].lane = id;
     batch.key[2].lane = batch.key[1].lane; /* A request that was sent again. */
-    assert_int_equal(run_fast_path(&recording, &batch), UNDER_TSAN ? 0 : 2);
+    assert_int_equal(run_fast_path(&recording, &batch), 2);
     assert_true(segment_session_lock_try(segment, id.session));
     segment_session_unlock(segment, id.session);
     close_node(&recording.node);
