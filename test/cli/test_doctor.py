@@ -4,6 +4,7 @@
 import ctypes
 import json
 import os
+import re
 import resource
 import signal
 import subprocess
@@ -14,7 +15,8 @@ from lib import case
 from lib.grid import Grid
 from lib.pairs import Pairs
 from lib.replicated import ReplicatedGrid
-from lib.waiting import PATIENCE, idle, wait_until, with_growing_time_outs
+from lib.stalls import Late, assert_answered, with_timeout_option
+from lib.waiting import PATIENCE, idle, wait_until
 
 MADV_COLLAPSE = 25  # of Linux 6.1
 
@@ -27,6 +29,15 @@ class Doctor(unittest.TestCase):
         for finding in json.loads(done.stdout):
             found.setdefault(finding["check"], []).append((finding["state"], finding["text"]))
         return done.returncode, found
+
+    def findings_without(self, grid, time_out, *dead):
+        """Like findings(), but raises Late if a node that is not dead missed the timeout."""
+        code, found = self.findings(grid, time_out=time_out)
+        assert_answered("\n".join(text for findings in found.values() for _, text in findings))
+        for _, text in found["servers"]:
+            if set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
+                raise Late(text)
+        return code, found
 
     def test_a_sound_grid(self):
         with Grid(nodes=2, snapd=True) as grid:
@@ -63,25 +74,25 @@ class Doctor(unittest.TestCase):
             grid.kill(1)
 
             def check(time_out):
-                code, found = self.findings(grid, time_out=time_out)
+                code, found = self.findings_without(grid, time_out, 1)
                 self.assertEqual(found.get("clocks"), [("ok", "synchronized")])
                 self.assertEqual((code, found["servers"][0][0]), (1, "bad"))
                 self.assertNotIn("network", found)
-            with_growing_time_outs(check)
+            with_timeout_option(self, check)
 
     def test_one_cause_makes_one_finding(self) -> None:
         with Grid(nodes=6, launcher=("prlimit", "--nofile=100:100")) as grid:
-            def assert_one_finding(time_out, check, pattern):
-                found = self.findings(grid, time_out=time_out)[1]
+            def assert_one_finding(time_out, dead, check, pattern):
+                found = self.findings_without(grid, time_out, *dead)[1]
                 self.assertEqual([name for name, findings in found.items() for state, _ in findings if state == "bad"], ["servers"], found)
                 self.assertEqual(len(found.get(check, ())), 1, found)
                 self.assertRegex(found[check][0][1], pattern)
 
             grid.kill(2)
-            with_growing_time_outs(lambda time_out: assert_one_finding(time_out, "open files", r"^node 0: the limit .*; likewise for nodes 1, 3-5$"))
+            with_timeout_option(self, lambda time_out: assert_one_finding(time_out, [2], "open files", r"^node 0: the limit .*; likewise for nodes 1, 3-5$"))
             grid.kill(4)
             grid.kill(5)
-            with_growing_time_outs(lambda time_out: assert_one_finding(time_out, "servers", r"node 2.*; likewise for nodes 4, 5$"))
+            with_timeout_option(self, lambda time_out: assert_one_finding(time_out, [2, 4, 5], "servers", r"node 2.*; likewise for nodes 4, 5$"))
 
     def test_copies_that_were_switched_off(self) -> None:
         with Pairs(nodes=3) as grid:
@@ -112,7 +123,7 @@ class Doctor(unittest.TestCase):
         with Grid(nodes=2) as grid:
             grid.kill(1)
             expected = [("ok", "no node that answers is waiting for a recovery")]
-            with_growing_time_outs(lambda time_out: self.assertEqual(self.findings(grid, time_out=time_out)[1].get("memory"), expected))
+            with_timeout_option(self, lambda time_out: self.assertEqual(self.findings_without(grid, time_out, 1)[1].get("memory"), expected))
 
     def test_nothing_is_said_of_what_nobody_has_answered(self):
         with Grid(nodes=2, start=False) as grid:

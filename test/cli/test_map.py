@@ -11,7 +11,7 @@ import zlib
 from cli import run
 from lib import case
 from lib.grid import Grid
-from lib.waiting import with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
 from screen import Screen
 
 K = 1 << 20
@@ -94,11 +94,12 @@ class Map(unittest.TestCase):
 
         def check(time_out):
             done = run("--timeout", time_out, "map", config=self.grid.config)
+            assert_answered(done.stderr)
             self.assertEqual(done.returncode, 4)
             self.assertIn("node 1", done.stderr)
             self.assertRegex(done.stdout, r"(?s)node 1.*\?{64}")
             self.assertIn("; ?: not known", done.stdout.splitlines()[-1])
-        with_growing_time_outs(check)
+        with_timeout_option(self, check)
 
     def test_the_picture_has_the_cells_where_they_belong(self):
         self.grid.mcomp("write", K + 2 * PAGE, stdin=bytes(PAGE))

@@ -12,6 +12,7 @@ from cli import TOP, Terminal, run, start
 from lib import case
 from lib.exact import plain
 from lib.grid import Grid, Port
+from lib.stalls import assert_answered, with_short_timeout
 from lib.waiting import idle
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
@@ -167,11 +168,11 @@ class Pipes(unittest.TestCase):
             process.stderr.close()
             return ended
         with Grid(segment_size="64MiB") as grid:
-            for seconds in (2, 8, 30, 90):  # a slow machine may need the more for the calls themselves
+            def check(seconds):
                 ended = attempt(grid, seconds)
-                if ended[1] == 0:
-                    break
-            self.assertEqual(ended, (b"", 0, 64 << 20))
+                assert_answered(ended[0])
+                self.assertEqual(ended, (b"", 0, 64 << 20))
+            with_short_timeout(self, check, 2)
 
     def test_full_disk_is_an_error(self):
         with Grid() as grid:

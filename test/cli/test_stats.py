@@ -7,7 +7,7 @@ import unittest
 from cli import run
 from lib import case
 from lib.grid import Grid
-from lib.waiting import with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
 
 K = 1 << 20
 
@@ -49,10 +49,11 @@ class Stats(unittest.TestCase):
 
         def check(time_out):
             done = run("--timeout", time_out, "stats", config=self.grid.config)
+            assert_answered(done.stderr)
             self.assertEqual(done.returncode, 4)
             self.assertIn("node 1", done.stderr)
             self.assertIn(" write ", done.stdout)
-        with_growing_time_outs(check)
+        with_timeout_option(self, check)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from cli import RUN_S, command_line, environment, run
 from lib import case
 from lib.exact import plain
 from lib.grid import Grid
-from lib.waiting import with_growing_time_outs
+from lib.stalls import assert_answered, timing, with_timeout_option
 
 TIMEOUT = ("--timeout", "300ms")
 
@@ -125,13 +125,15 @@ class SomeThere(unittest.TestCase):
 
             def check(time_out):
                 done = run("--timeout", time_out, "status", config=grid.config)
+                assert_answered(done.stdout + done.stderr)
                 self.assertEqual(done.returncode, 4)
                 self.assertEqual([line.split()[1] for line in done.stdout.splitlines()[1:4]], ["up", "unreachable", "up"])
                 self.assertIn("2 of 3 nodes up", done.stdout)
                 nodes = json.loads(run("--timeout", time_out, "--json", "status", config=grid.config).stdout)
+                assert_answered([node.get("error") for node in nodes])
                 states = [(n["state"], "error" in n, "uptime_ms" in n) for n in nodes]
                 self.assertEqual(states, [("up", False, True), ("unreachable", True, False), ("up", False, True)])
-            with_growing_time_outs(check)
+            with_timeout_option(self, check)
 
     def test_write_over_a_node_that_is_down_says_what_became_of_each_part(self):
         with Grid(nodes=3, segment_size="64KiB") as grid:
@@ -139,10 +141,13 @@ class SomeThere(unittest.TestCase):
 
             def check(time_out):
                 done = run("--timeout", time_out, "write", 0, config=grid.config, stdin=bytes(3 << 16))
+                assert_answered(done.stderr)
                 self.assertEqual(done.returncode, 4)
+                with timing():  # only the first error is shown
+                    self.assertNotRegex(done.stderr, r"unknown  |not done  (0x0 |.* to 0x2ffff)", "a live node has not answered")
                 self.assertIn("done      0x0 to 0xffff (64 KiB)", done.stderr)
                 self.assertIn("not done  0x10000 to 0x1ffff (64 KiB)", done.stderr)
-            with_growing_time_outs(check)
+            with_timeout_option(self, check)
 
     def test_load_over_a_node_that_is_down_tells_of_pieces_behind_it_too(self):
         with Grid(nodes=3, segment_size="4MiB") as grid:
@@ -150,10 +155,13 @@ class SomeThere(unittest.TestCase):
 
             def check(time_out):
                 done = run("--timeout", time_out, "load", "-", 0, config=grid.config, stdin=bytes(12 << 20))
+                assert_answered(done.stderr)
                 self.assertEqual(done.returncode, 4)
+                with timing():  # only the first error is shown
+                    self.assertNotRegex(done.stderr, r"unknown  |not done  (?!0x400000 to 0x7fffff)", "a live node has not answered")
                 self.assertEqual(done.stderr.splitlines()[1:], ["  done      0x0 to 0x3fffff (4 MiB)", "  not done  0x400000 to 0x7fffff (4 MiB)",
                                                                 "  done      0x800000 to 0xbfffff (4 MiB)"])
-            with_growing_time_outs(check)
+            with_timeout_option(self, check, 1)
 
     def test_messages_never_go_to_a_node(self):
         """Where standard descriptors are closed, sockets must not take their places."""
@@ -164,8 +172,9 @@ class SomeThere(unittest.TestCase):
 
             def check(time_out):
                 nodes = json.loads(run("--timeout", time_out, "--json", "status", config=grid.config).stdout)
+                assert_answered([node.get("error") for node in nodes])
                 self.assertEqual([nodes[i].get("connections_broken") for i in (0, 2)], [0, 0])
-            with_growing_time_outs(check)
+            with_timeout_option(self, check)
 
     def test_other_configuration_is_a_mismatch(self):
         with Grid() as grid:

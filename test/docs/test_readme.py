@@ -20,6 +20,7 @@ import unittest
 
 from lib import case
 from lib.grid import Port, program, random_digits
+from lib.stalls import assert_answered, repeat_if_stalled
 from lib.waiting import PATIENCE, PATIENCE_S
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -30,7 +31,6 @@ NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^
                     r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to ")
 PROGRESS = re.compile(r"(?:\r?[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
 STEP = "\036"  # ends the output of each
-SESSIONS = 3  # if the machine stalls during the command with a 500 ms timeout, its message differs
 # Where the page leaves the time-out to mcomp, a slow machine may need more; and a server that was started comes before the next command.
 PATIENT = f'mcomp() {{ case " $* " in *" --timeout "*) command mcomp "$@";; *) command mcomp --timeout {PATIENCE} "$@";; esac; }}'
 STARTED = "mcomp status >/dev/null 2>&1"
@@ -158,13 +158,7 @@ class Readme(unittest.TestCase):
         self.write_config()
         steps = session("docs/start/guide.md", "Run the servers yourself", "Snapshots")
         self.assertGreaterEqual(len(steps), 8)
-        for _ in range(SESSIONS - 1):
-            try:
-                self.run_session(steps)
-                return
-            except AssertionError:
-                pass
-        self.run_session(steps)
+        repeat_if_stalled(self, 0.5, lambda _: self.run_session(steps))  # one command has --timeout 500ms
 
     def on_terminal(self, script, environment):
         """What each step shows there, and how the shell ended."""
@@ -204,6 +198,8 @@ class Readme(unittest.TestCase):
             got = "".join(line for line in PROGRESS.sub("", output).splitlines(keepends=True) if not NOTICE.search(line)).replace(self.name, "demo")
             if shown and not got.endswith("\n"):
                 got += "\n"  # as a terminal shows bytes without a line's end before the next prompt
+            if "--timeout" in command and plain(got) != plain(shown):
+                assert_answered(got)
             self.assertEqual(plain(got), plain(shown), f"of: {command}\n{done.stderr}\n{logs}")
         left = [name for name in os.listdir("/dev/shm") if self.name in name]
         self.assertEqual(left, [])

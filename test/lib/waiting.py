@@ -10,7 +10,6 @@ import time
 PATIENCE_S = 240
 PATIENCE = f"{PATIENCE_S}s"  # for the time-outs of programs, where what they wait for must come
 PROGRAM_S = 4 * PATIENCE_S  # for a program that makes thousands of calls, each with its own timeout
-GROWING = ("300ms", "1200ms", "5s", "20s", "80s")
 STEP_S = 0.005
 LATER_STEP_S = 0.05  # after a second or two
 LONGEST_STEP_S = 0.5
@@ -40,16 +39,6 @@ def wait_until(condition, seconds=PATIENCE_S, what="the condition"):
             raise AssertionError(f"{what} did not come about within {seconds} s")
         cost = own_cpu_seconds() - before
         idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(max(2 * cost, min(10 * cost, waited / 8)), LONGEST_STEP_S)))
-
-
-def with_growing_time_outs(check):
-    """check(time-out) is right as soon as the time-out is long enough for what is there, and has to pass for what is not. Assertions count at the end."""
-    for time_out in GROWING[:-1]:
-        try:
-            return check(time_out)
-        except AssertionError:
-            pass  # was it the machine? With more time that is no excuse
-    return check(GROWING[-1])
 
 
 def wait_for_end(process, seconds=PATIENCE_S):

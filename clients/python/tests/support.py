@@ -11,18 +11,6 @@ VECTORS = ROOT / "test" / "compat" / "vectors"
 PACKAGE = ROOT / "clients" / "python"
 sys.path[:0] = [str(PACKAGE), str(ROOT / "test"), str(VECTORS)]
 
-from lib.waiting import GROWING  # noqa: E402
-
-
-def patiently(check):
-    """check(seconds) must hold as soon as that is enough of a time-out for a slow machine."""
-    for text in GROWING:
-        try:
-            return check(int(text[:-2]) / 1000 if text.endswith("ms") else int(text[:-1]))
-        except AssertionError:
-            if text == GROWING[-1]:
-                raise
-
 
 @contextlib.contextmanager
 def stopped(server):

@@ -5,7 +5,7 @@ import os
 import random
 import unittest
 
-from support import patiently, stopped
+from support import stopped
 from lib import grid as real
 from lib.waiting import PATIENCE_S
 
@@ -179,14 +179,9 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(await grid.read(K - 1, 2), bytes(2))
         nowhere = mcomp.Config(config.grid, config.segment_size, ["no.such.host.invalid:1", "0x7f000001:1"])
 
-        async def read(timeout):
-            async with mcomp.aio.Grid(nowhere) as grid:
-                await grid.read(0, 1, timeout=timeout)
-
-        def look_up(timeout):
+        async with mcomp.aio.Grid(nowhere) as grid:
             with self.assertRaisesRegex(mcomp.Unavailable, "no.such.host.invalid"):
-                asyncio.run(read(timeout))
-        await asyncio.to_thread(patiently, look_up)
+                await grid.read(0, 1, timeout=0.3)
 
     async def test_another_loop_is_refused(self):
         await self.grid.read(0, 1)

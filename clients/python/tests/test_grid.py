@@ -11,8 +11,9 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from support import patiently, stopped
+from support import stopped
 from lib import grid as real
+from lib.stalls import Late, assert_answered, timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
 
 import numpy as np
@@ -283,10 +284,15 @@ class Failures(unittest.TestCase):
         self.real.kill(1)
 
         def write(timeout):
-            with self.assertRaisesRegex(mcomp.Unavailable, "Connection refused") as caught:
+            with self.assertRaises(mcomp.Error) as caught:
                 self.grid.write(K - 1, b"ab", timeout=timeout)
+            assert_answered(caught.exception)
+            self.assertIsInstance(caught.exception, mcomp.Unavailable)
+            with timing():
+                self.assertIn("Connection refused", str(caught.exception))
+                self.assertTrue(caught.exception.done, "node 0 has not answered")
             self.assertEqual((caught.exception.node, caught.exception.done, caught.exception.not_done), (1, [(K - 1, 1)], [(K, 1)]))
-        patiently(write)
+        with_short_timeout(self, write)
         found = []
         waiting = threading.Thread(target=lambda: found.extend([self.grid.read(K, 5), self.grid.fetch_add(K + 8, 1)]), daemon=True)
         waiting.start()
@@ -303,6 +309,8 @@ class Failures(unittest.TestCase):
         def time_out(timeout):
             with self.assertRaises(mcomp.TimedOut) as caught:
                 grid.write(0, b"x", timeout=timeout)
+            if "accepted no requests" in str(caught.exception):
+                raise Late("the write was not sent")
             self.assertEqual(caught.exception.unknown, [(0, 1)])
             with self.assertRaises(TimeoutError) as caught:
                 grid.read(0, 1, timeout=timeout)
@@ -310,7 +318,7 @@ class Failures(unittest.TestCase):
             with self.assertRaises(mcomp.TimedOut) as caught:
                 grid.fetch_add(8, 1, timeout=timeout)
         with stopped(server.servers[0]):
-            patiently(time_out)
+            with_short_timeout(self, time_out)
         self.assertEqual(grid.read(0, 1), b"x")
         self.assertEqual(grid.status(0).connections_accepted, accepted)
 

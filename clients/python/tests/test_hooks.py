@@ -7,8 +7,9 @@ import pickle
 import unittest
 from typing import Any
 
-import support
+import support  # noqa: F401
 from lib import grid as real
+from lib.stalls import assert_answered, with_short_timeout
 from lib.waiting import PATIENCE_S
 
 import mcomp
@@ -60,10 +61,14 @@ class Hooks(unittest.TestCase):
             self.real.kill(1)
 
             def fail(timeout: float) -> None:
-                with self.assertLogs("mcomp", "WARNING") as logs, self.assertRaises(mcomp.Unavailable):
-                    grid.read(K, 1, timeout=timeout)
+                with self.assertLogs("mcomp", "WARNING") as logs:
+                    with self.assertRaises(mcomp.Error) as caught:
+                        grid.read(K, 1, timeout=timeout)
+                    if not logs.output:
+                        assert_answered(caught.exception)
+                self.assertIsInstance(caught.exception, mcomp.Unavailable)
                 self.assertIn("node 1 (127.0.0.1:", logs.output[0])
-            support.patiently(fail)
+            with_short_timeout(self, fail)
             self.real.start(1)
         self.assertEqual([one for one in hook.events if one[0] not in ("made", "lost")][:8], [
             ("write", [(K - 1, 2)], None, None), ("read", [(K, 2)], 1, None), ("fetch_add", [(8, 8)], 0, None), ("multi", [(K, 1)], 1, None),

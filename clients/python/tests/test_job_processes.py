@@ -19,6 +19,7 @@ from unittest import mock
 
 import support
 from lib import grid as real
+from lib.stalls import timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
@@ -229,13 +230,15 @@ class Workers(unittest.TestCase):
                 other.put("x")
                 if not is_in_flight:
                     await waiting
-                self.assertIsNone(other.take(2 * lease))
+                with timing():
+                    self.assertIsNone(other.take(2 * lease))
                 job = await waiting
                 assert job is not None
-                self.assertEqual((job.attempts, await job.done()), (1, True))
+                with timing():
+                    self.assertEqual((job.attempts, await job.done()), (1, True))
         names = map(str, itertools.count())
-        support.patiently(lambda seconds: asyncio.run(block(next(names), max(1.0, seconds), False)))
-        support.patiently(lambda seconds: asyncio.run(block(next(names), max(1.0, seconds), True)))
+        with_short_timeout(self, lambda seconds: asyncio.run(block(next(names), seconds, False)), 1)
+        with_short_timeout(self, lambda seconds: asyncio.run(block(next(names), seconds, True)), 1)
 
     def test_workers_and_readers_survive_an_outage(self) -> None:
         options = {**self.options, "timeout": 0.5}

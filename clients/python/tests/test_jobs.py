@@ -22,6 +22,7 @@ from unittest import mock
 import support
 from lib import grid as real
 from lib.pairs import Pairs
+from lib.stalls import timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
@@ -132,15 +133,16 @@ class Queues(unittest.TestCase):
         self.assertRegex(printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox")
 
     def test_lease_is_renewed_while_the_job_is_held(self) -> None:
-        def check(seconds: float) -> None:
-            name, lease = f"mails-{seconds}", max(1.0, seconds)
+        def check(lease: float) -> None:
+            name = f"mails-{lease}"
             mails = self.grid.jobs(name, lease=lease)
             mails.put("x")
             job = self.take(mails)
-            self.assertIsNone(self.grid.jobs(name).take(3 * lease))
-            self.assertTrue(job.done())
+            with timing():
+                self.assertIsNone(self.grid.jobs(name).take(3 * lease))
+                self.assertTrue(job.done())
         self.open()
-        support.patiently(check)
+        with_short_timeout(self, check, 1)
 
     def test_exiting_program_returns_its_job(self) -> None:
         self.open()

@@ -13,6 +13,7 @@ import unittest
 import support
 from lib import grid as real
 from lib.pairs import Cable
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
@@ -115,7 +116,8 @@ class Locks(unittest.TestCase):
         config = self.grid.config
         config = mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{cable.number}", config.addresses[1]])
         holder = self.enterContext(mcomp.Grid(config, timeout=PATIENCE_S))
-        for _ in range(10):  # the holder has a second to reconnect, which a slow machine may miss
+
+        def attempt(_scale: int) -> None:
             with holder.lock(192, lease=30) as lock:
                 cable.cut()
                 try:
@@ -125,7 +127,8 @@ class Locks(unittest.TestCase):
                         holder.transaction().fence(lock).write(K + 64, b"x").commit()
                         self.assertTrue(lock.is_held)
                         return
-        self.fail("the lock was lost each time")
+            raise Late("the holder did not reconnect within a second")
+        repeat_if_stalled(self, 0.75, attempt)
 
     def test_shorter_lease_renews_all_locks(self) -> None:
         with self.grid.lock(1024, lease=30) as lock:

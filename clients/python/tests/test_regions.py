@@ -8,8 +8,9 @@ import math
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-import support
+import support  # noqa: F401
 from lib import grid as real
+from lib.stalls import timing, with_short_timeout
 from lib.waiting import PATIENCE_S
 
 import numpy as np
@@ -96,9 +97,12 @@ class Regions(unittest.TestCase):
         jobs.wait(8, 0)
 
         def time_out(timeout: float) -> None:  # the node's response must arrive before the timeout
-            with self.assertRaisesRegex(mcomp.TimedOut, "from byte 8 of region jobs on are not the expected ones yet"):
+            with self.assertRaises(mcomp.TimedOut) as caught:
                 jobs.wait(8, 1, timeout=timeout)
-        support.patiently(time_out)
+            with timing():
+                self.assertIn("are not the expected ones yet", str(caught.exception))
+            self.assertIn("from byte 8 of region jobs on", str(caught.exception))
+        with_short_timeout(self, time_out)
         with ThreadPoolExecutor() as pool:
             waiting = pool.submit(jobs.wait, 8, b"done", timeout=math.inf)
             self.assertEqual(jobs.fetch_add(8, 1), 0)

@@ -2,6 +2,7 @@
 """The conformance vectors of test/compat/vectors, whose README.md says what they mean."""
 import asyncio
 import concurrent.futures
+import contextlib
 import dataclasses
 import json
 import os
@@ -23,6 +24,7 @@ from mcomp._base import url as _url, wire
 from mcomp._conn.engine import Engine, Watcher
 from mcomp._conn.ops import cut
 from mcomp._structures.layout import Layout, PartLocation, list_split_parts, toggle_id
+from lib.stalls import Late, repeat_if_stalled, timing
 from lib.waiting import PATIENCE_S
 
 PLAIN = {"adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "timeouts", "transactions",
@@ -321,9 +323,10 @@ class Judge:
             return
         self.test.assertIn("error", self.wanted, f"{self.call} raised {error!r}")
         names = self.wanted["error"]
-        self.test.assertIn(error.status.name, [names] if isinstance(names, str) else names, error)
-        if "outcome" in self.wanted:
-            self.test.assertEqual(bool(error.unknown), self.wanted["outcome"] == "unknown", (error, error.spans))
+        with timing() if "timeout_ms" in self.call and error.status.name in playing.TIMEOUT_STATUSES else contextlib.nullcontext():
+            self.test.assertIn(error.status.name, [names] if isinstance(names, str) else names, error)
+            if "outcome" in self.wanted:
+                self.test.assertEqual(bool(error.unknown), self.wanted["outcome"] == "unknown", (error, error.spans))
         for word in self.wanted.get("contains", []):
             self.test.assertIn(word.lower(), str(error).lower())
 
@@ -338,25 +341,27 @@ class Exchanges(unittest.TestCase):
     def play(self, case, client, factor):
         """Once, with time-outs that are so many times as long."""
         play = playing.Play(case, self.messages, secured=self.nodes)
+        problems = []
         with tempfile.TemporaryDirectory(prefix="mcomp-python-") as folder:
             path = player.write_config(folder, case, play.listen(), self.nodes and self.nodes.ca)
             try:
                 client(case, path, factor)
+            except Late as late:
+                problems.append(str(late))
             finally:
                 play.calls_are_made()
-                problems = play.wait()
+                problems += play.wait()
+        if "timeouts" in case.get("needs", ()) and play.is_unfinished():
+            raise Late(problems)
         self.assertEqual(problems, [])
 
     def play_all(self, client, have, change=lambda case: case):
         """Side by side, since they wait most of the time."""
         def play(case):
-            patience = 7 if "timeout_ms" in json.dumps(case) else 1
-            for attempt in range(patience):  # a slow machine is no defect: time-outs grow
-                try:
-                    return self.play(case, client, 2 ** attempt)
-                except AssertionError as error:
-                    if attempt == patience - 1:
-                        return f"{case['name']}: {error}"
+            try:
+                return repeat_if_stalled(f"{self.id()} {case['name']}", playing.MARGIN_S, lambda scale: self.play(case, client, scale))
+            except AssertionError as error:
+                return f"{case['name']}: {error}"
         chosen = [case for case in map(change, cases("exchanges.json") + cases("transactions.json")) if case and set(case.get("needs", [])) <= have]
         self.assertTrue(chosen)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:

@@ -8,8 +8,9 @@ import threading
 import unittest
 from unittest import mock
 
-import support
+import support  # noqa: F401
 from lib import grid as real
+from lib.stalls import assert_answered, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
@@ -83,9 +84,11 @@ class Watches(unittest.TestCase):
         self.assertRaises(mcomp.InvalidArgument, mcomp.Grid.connect)
 
         def fail(timeout: float) -> None:
-            with self.assertRaisesRegex(mcomp.Unavailable, "refused"):
+            with self.assertRaises(mcomp.Unavailable) as caught:
                 mcomp.Grid.connect("127.0.0.1:1", timeout=timeout)
-        support.patiently(fail)
+            assert_answered(caught.exception)
+            self.assertIn("refused", str(caught.exception))
+        with_short_timeout(self, fail)
 
     def test_watch_survives_lost_server_and_lost_memory(self) -> None:
         same = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, same_memory=True))

@@ -52,7 +52,7 @@ class Secured:
 
 
 def play(case, mcomp, silence, wait_for_calls, secured=None):
-    """What went wrong. wait_for_calls returns when the client has made its calls."""
+    """The result as README.md describes it. wait_for_calls returns when the client has made its calls."""
     play_ = playing.Play(case, mcomp, silence=silence, secured=secured and secured.nodes)
     with tempfile.TemporaryDirectory(prefix="mcomp-player-") as folder:
         ports = play_.listen()
@@ -62,12 +62,12 @@ def play(case, mcomp, silence, wait_for_calls, secured=None):
             told["environment"] = secured.client.environment()
         print(json.dumps(told), flush=True)
         threading.Thread(target=lambda: (wait_for_calls(), play_.calls_are_made()), daemon=True).start()
-        return play_.wait()
+        return {"problems": play_.wait(), **({"unfinished": True} if play_.is_unfinished() else {})}
 
 
 def play_one(case, silence, secured):
     """Exit status."""
-    problems = play(case, stock.load()[0], silence, sys.stdin.read, secured)
+    problems = play(case, stock.load()[0], silence, sys.stdin.read, secured)["problems"]
     for problem in problems:
         print(problem, file=sys.stderr)
     sys.stderr.flush()
@@ -79,7 +79,7 @@ def play_many(cases, silence, secured):
     mcomp, _ = stock.load()
     by_name = {case["name"]: case for case in cases}
     while name := sys.stdin.readline().strip():
-        print(json.dumps({"problems": play(by_name[name], mcomp, silence, sys.stdin.readline, secured)}), flush=True)
+        print(json.dumps(play(by_name[name], mcomp, silence, sys.stdin.readline, secured)), flush=True)
     return 0
 
 

@@ -19,6 +19,8 @@ from securing import say_end
 RECEIVE_BYTES = 65536
 SILENCE_S = 60         # a play in which nobody has said anything for so long does not go on
 REASON_CHARACTERS = 800
+MARGIN_S = 0.3         # the shortest timeout_ms of the cases
+TIMEOUT_STATUSES = ("DEADLINE_EXCEEDED", "UNAVAILABLE", "ABORTED")
 
 
 class Fault(Exception):
@@ -402,6 +404,11 @@ class Play:
 
     def ended(self):
         return self.problems or (self.over and not self.open)
+
+    def is_unfinished(self):
+        """Returns true if the only problem is that the client left before the end of the script. Call it after wait()."""
+        signs = ("the client closed the connection", "did not come to its end")
+        return bool(self.problems) and any(sign in self.problems[0] for sign in signs)
 
     def calls_are_made(self):
         with self.changed:

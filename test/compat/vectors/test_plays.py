@@ -4,6 +4,8 @@
 
 $MCOMP_PLAYS: a word that the names of the cases to be played have."""
 import base64
+import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -17,6 +19,7 @@ import stock
 from lib import case
 from lib.certificates import Authority
 from lib.grid import Grid, program
+from lib.stalls import Late, repeat_if_stalled, timing
 from lib.waiting import PATIENCE_S
 from securing import Nodes
 
@@ -121,7 +124,9 @@ class Calls(unittest.TestCase):
             for one in together:
                 line = client.stdout.readline()
                 self.assertTrue(line, problems or "the program ended")
-                self.check(one, json.loads(line))
+                told = json.loads(line)
+                with timing() if "timeout_ms" in one and told["status"] in playing.TIMEOUT_STATUSES else contextlib.nullcontext():
+                    self.check(one, told)
 
 
 class RealGrid(Calls):
@@ -141,7 +146,7 @@ class Plays(Calls):
     environment = {}  # of the client
 
     def play(self, one, scale):
-        clients = []
+        clients, timeouts = [], []
         play = playing.Play(one, MCOMP, lambda: [client.kill() for client in clients], secured=self.nodes)
         with tempfile.TemporaryDirectory(prefix="mcomp-plays-") as folder:
             config = player.write_config(folder, one, play.listen(), self.nodes and self.nodes.ca)
@@ -150,11 +155,16 @@ class Plays(Calls):
                 clients.append(client)
                 try:
                     self.make_calls(client, one["calls"], scale, play.problems)
+                except Late as late:
+                    timeouts.append(str(late))
                 finally:
                     client.stdin.close()
                     client.wait(PATIENCE_S)
                     play.calls_are_made()
-            self.assertEqual(play.wait(), [])
+            problems = timeouts + play.wait()
+            if "timeouts" in one.get("needs", ()) and play.is_unfinished():
+                raise Late(problems)
+            self.assertEqual(problems, [])
             self.assertEqual(client.returncode, 0)
 
     def test_splits(self):
@@ -170,17 +180,7 @@ class Plays(Calls):
                 if wanted not in one["name"] or not needs <= self.have:
                     continue
                 with self.subTest(one["name"]):
-                    self.play_growing(one, 7 if "timeouts" in needs else 1)
-
-    def play_growing(self, one, times):
-        """With twice the time-outs each time it fails: a slow machine is no defect."""
-        for power in range(times - 1):
-            try:
-                self.play(one, 2**power)
-                return
-            except AssertionError:
-                pass
-        self.play(one, 2**(times - 1))
+                    repeat_if_stalled(f"libmcomp {one['name']}", playing.MARGIN_S, functools.partial(self.play, one))
 
 
 class LostPlays(Calls):

@@ -11,7 +11,8 @@ import unittest
 
 from lib import case
 from lib.grid import SHARED_MEMORY, Grid, Port, program
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Connection
 
 NOBODY = 65534
@@ -100,9 +101,11 @@ class Names(unittest.TestCase):
 
                 def check(time_out, ipv6=ipv6):
                     done = self.run_inside(ipv6, f"kill %2; wait %2; $mcomp --timeout {time_out} read 1MiB 1")
+                    if "Connection refused" not in done.stderr:
+                        assert_answered(done.stderr)
                     self.assertIn("Connection refused", done.stderr, "why the address that there is does not answer")
                     self.assertEqual("2 addresses, of which this machine has 1" in done.stderr, not ipv6, done.stderr)
-                with_growing_time_outs(check)
+                with_timeout_option(self, check)
 
     def test_metrics_are_served_on_every_address(self):
         ask = "import sys, urllib.request as u; [u.urlopen('http://' + at + ':9100/metrics').read() for at in sys.argv[1:]]"

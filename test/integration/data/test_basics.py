@@ -8,7 +8,8 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
-from lib.waiting import wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import wait_until
 from lib.wire import Connection, encode, frame, request, varint
 
 K = 1 << 20
@@ -68,10 +69,11 @@ class CommandLine(unittest.TestCase):
 
             def half(time_out):
                 done = grid.mcomp("--timeout", time_out, "status", check=False)
+                assert_answered(done.stdout + done.stderr)
                 self.assertEqual(done.returncode, 4)
                 self.assertIn(f"127.0.0.1:{grid.port(2)}", done.stdout.decode())
                 self.assertIn("2 of 3 nodes up", done.stdout.decode())
-            with_growing_time_outs(half)
+            with_timeout_option(self, half)
             down = grid.mcomp("--timeout", "500ms", "read", K, 1, check=False)
             self.assertEqual(down.returncode, 4)
             self.assertEqual(grid.mcomp("read", 0, 1).stdout, b"x")

@@ -15,7 +15,8 @@ from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
 from lib.snapshots import crc32c
-from lib.waiting import wait_until, with_growing_time_outs
+from lib.stalls import Late, repeat_if_stalled, with_short_timeout
+from lib.waiting import wait_until
 from lib.wire import Connection
 
 HOUR_MS = 3600 * 1000
@@ -28,8 +29,15 @@ def text(value):
     return api.Value(text=value)
 
 
-def seconds(duration):
-    return int(duration[:-2]) / 1000 if duration.endswith("ms") else int(duration[:-1])
+@contextlib.contextmanager
+def late_on(*statuses):
+    """Turns a call that fails with one of these statuses into Late."""
+    try:
+        yield
+    except grpc.RpcError as error:
+        if error.code() in statuses:
+            raise Late(f"{error.code().name}: {error.details()}") from error
+        raise
 
 
 def with_queue_id_of(old, new):
@@ -98,15 +106,12 @@ class JobsCase(GatewayCase):
             (client or self.client).GetJob(queue=self.queue, id=0)
 
     def assert_woken(self, action, **fields):
-        """Asserts that a waiting TakeJob gets a job because of action(), and returns the job. On a slow machine, the wait may end first."""
-        for _ in range(3):
-            pending = self.start_take(**fields)
-            self.let_takes_sleep()
-            action()
-            if pending.result().HasField("job"):
-                return pending.result().job
-            self.wait_for_job(**fields)
-        raise AssertionError("the waiting call was not woken")
+        """Asserts that a waiting TakeJob gets a job because of action(), and returns the job."""
+        pending = self.start_take(**fields)
+        self.let_takes_sleep()
+        action()
+        self.assertTrue(pending.result().HasField("job"), "the waiting call was not woken")
+        return pending.result().job
 
     def pages(self, **fields):
         token = ""
@@ -167,10 +172,12 @@ class Methods(JobsCase):
                     self.client.RetryJob(job_token=self.take().job_token, delay_ms=0)
                 self.assertTrue(self.other.RetryJob(job_token=self.take().job_token, **fields).returned)
                 job = self.get(id=1)
+                if not fields and job.state == api.JOB_STATE_READY:
+                    raise Late("the default delay has passed")
                 self.assertTrue(least_ms <= job.ready_in_ms <= most_ms, job)
                 self.assertEqual((job.state, job.attempts), (api.JOB_STATE_DELAYED if most_ms else api.JOB_STATE_READY, attempts - ("unused" in fields)))
             with self.subTest(fields):
-                with_growing_time_outs(check)  # a slow machine may use up the default delay
+                repeat_if_stalled(self, 5, check)
         assert_delay(10000, 1)
         assert_delay(0, 0, delay_ms=0)
         assert_delay(0, 0, unused=True)
@@ -325,11 +332,9 @@ class Waiting(JobsCase):
         self.assertIsNone(self.take(wait_ms=50))
 
         def returns_before_the_deadline(timeout):
-            try:
-                self.assertIsNone(self.take(wait_ms=POLL_MS, timeout=seconds(timeout)))
-            except grpc.RpcError as error:
-                self.fail(error)
-        with_growing_time_outs(returns_before_the_deadline)
+            with late_on(Status.DEADLINE_EXCEEDED):
+                self.assertIsNone(self.take(wait_ms=POLL_MS, timeout=timeout))
+        repeat_if_stalled(self, 0.2, lambda scale: returns_before_the_deadline(0.8 * scale))
 
     def test_delayed_job_wakes_a_waiter(self):
         self.assert_woken(lambda: self.other.PutJob(queue=self.queue, value=text("x"), delay_ms=100))
@@ -388,15 +393,15 @@ class Waiting(JobsCase):
             server.kill(signal.SIGCONT)
 
     def test_shutdown_ends_the_wait(self):
-        for _ in range(5):  # on a slow machine, the gateway may give up on a take that is still in flight
+        def attempt(_scale):  # on a slow machine, the gateway may give up on a take that is still in flight
             self.other.TakeJob(queue=self.queue)
             pending = self.start_take(self.other)
             self.let_takes_sleep(self.other)
             self.assertEqual(self.grid.kill(0, signal.SIGTERM), 0)
             self.grid.restart(0)
-            if not pending.exception():
-                break
-        self.assertFalse(pending.result().HasField("job"))
+            with late_on(Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):
+                self.assertFalse(pending.result().HasField("job"))
+        repeat_if_stalled(self, 0.1, attempt)
 
     def test_node_of_the_queue_is_down(self):
         fallback = self.new_name(node=1)
@@ -407,9 +412,9 @@ class Waiting(JobsCase):
         try:
             for method, fields in ("PutJob", {"value": text("x")}), ("TakeJob", {}), ("RetryFailedJobs", {}):
                 def is_refused(timeout, method=method, fields=fields):
-                    self.assert_refused(Status.UNAVAILABLE, "node 0", getattr(self.client, method), queue=self.queue,
-                                        timeout=seconds(timeout), **fields)
-                with_growing_time_outs(is_refused)
+                    call = late_on(Status.DEADLINE_EXCEEDED)(getattr(self.client, method))
+                    self.assert_refused(Status.UNAVAILABLE, "node 0", call, queue=self.queue, timeout=timeout, **fields)
+                repeat_if_stalled(self, 0.1, lambda scale, check=is_refused: check(1.6 * scale))  # the gateway replies 0.1 s early
             self.assertEqual(self.take(fallback_queues=[fallback]).queue, fallback)
             self.put(queue=fallback, delay_ms=300)
             self.assertEqual(self.wait_for_job(fallback_queues=[fallback]).queue, fallback)
@@ -421,10 +426,13 @@ class Waiting(JobsCase):
     def test_unknown_outcome_is_not_reported_as_not_applied(self):
         def check(timeout):
             self.put()
+            count = len(self.listed())
             with self.suspended(node=0), self.assertRaises(grpc.RpcError) as caught:
-                self.put(timeout=seconds(timeout))
+                self.put(timeout=timeout)
+            if is_not_applied(caught.exception) and len(self.listed()) == count:
+                raise Late("the request was not sent")
             self.assertEqual((caught.exception.code(), is_not_applied(caught.exception)), (Status.DEADLINE_EXCEEDED, False))
-        with_growing_time_outs(check)  # a slow machine may not get to send the request
+        with_short_timeout(self, check)
 
 
 class SmallNodes(JobsCase):

@@ -16,28 +16,44 @@ from lib.grid import Grid
 from lib.lock_holder import LockHolder
 from lib.pairs import PRIMARY, Pairs
 from lib.snapshots import crc32c
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Connection, request, varint
 
 LEASE_S = 5
-STALL_S = 0.9  # just under the shortest time limit that a scenario depends on
+GRACE_S = 0.9  # just under the shortest time limit of a restart, a shutdown or a deadline
+MARGIN_S = 0.2  # a long poll returns only shortly before its deadline
 LONG_MS = 30000
 names = (f"lock{i}" for i in itertools.count())
 
 
-def within_a_lease(scenario):
-    """Gives a scenario a new lock name. If it fails after taking so long that a lease or deadline may have expired, it is run again."""
-    @functools.wraps(scenario)
-    def run(*arguments):
-        for _ in range(8):
-            started = time.monotonic()
-            try:
-                return scenario(*arguments, next(names))
-            except (AssertionError, grpc.RpcError):
-                if time.monotonic() - started < STALL_S:
-                    raise
-        return scenario(*arguments, next(names))
-    return run
+def within(limit_s):
+    """Gives a scenario a new lock name. Once it has run for `limit_s`, it may have lost a lock or missed a deadline, so a failure counts as Late."""
+    def attempt(scenario, arguments):
+        started = time.monotonic()
+        try:
+            scenario(*arguments, next(names))
+        except (AssertionError, grpc.RpcError) as error:
+            is_refusal = isinstance(error, grpc.RpcError) and error.code() not in (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
+            if is_refusal or time.monotonic() - started < limit_s:
+                raise
+            raise Late(str(error)) from error
+
+    def decorate(scenario):
+        @functools.wraps(scenario)
+        def run(*arguments):
+            repeat_if_stalled(arguments[0], MARGIN_S, lambda _: attempt(scenario, arguments))
+        return run
+    return decorate
+
+
+@contextlib.contextmanager
+def invariant():
+    """Marks assertions that hold even after a lease has expired, so that within() never repeats them."""
+    try:
+        yield
+    except AssertionError as error:
+        raise RuntimeError(f"wrong result: {error}") from error
 
 
 def wait_for_waiters(client, lock, count):
@@ -68,7 +84,7 @@ class Methods(GatewayCase):
     def is_renewed(self, grant):
         return self.b.RenewLock(lock_token=grant.lock_token).renewed
 
-    @within_a_lease
+    @within(LEASE_S)
     def test_any_gateway_renews_and_releases(self, lock):
         first = self.acquire(lock)
         self.assertGreaterEqual(first.valid_ms, 1000 * LEASE_S)
@@ -79,13 +95,15 @@ class Methods(GatewayCase):
             renewal = client.RenewLock(lock_token=first.lock_token)
             self.assertTrue(renewal.renewed and renewal.valid_ms >= 1000 * LEASE_S)
         self.b.ReleaseLock(lock_token=first.lock_token)
-        self.assertEqual(self.a.RenewLock(lock_token=first.lock_token), api.RenewLockResponse())
+        with invariant():
+            self.assertEqual(self.a.RenewLock(lock_token=first.lock_token), api.RenewLockResponse())
         second = self.acquire(lock)
-        self.assertGreater(second.fencing_token, first.fencing_token)
+        with invariant():
+            self.assertGreater(second.fencing_token, first.fencing_token)
         self.a.ReleaseLock(lock_token=first.lock_token)
         self.assertTrue(self.is_renewed(second))
 
-    @within_a_lease
+    @within(LEASE_S)
     def test_members_are_watched(self, lock):
         empty = self.b.WatchLock(lock=lock, wait_ms=LONG_MS)
         self.assertEqual(empty, api.WatchLockResponse(watch_token=empty.watch_token))
@@ -110,7 +128,7 @@ class Methods(GatewayCase):
             self.assertTrue(native.receive()["take"]["taken"])
             self.assertEqual(holder_names(self.b.WatchLock(lock="raw+64")), ["a?b"])
 
-    @within_a_lease
+    @within(GRACE_S)
     def test_grpc_and_native_clients_are_served_in_order(self, lock):
         with LockHolder(self.grid) as native:
             first = self.acquire(lock)
@@ -129,7 +147,7 @@ class Methods(GatewayCase):
             numbers = [first.fencing_token, second.result().fencing_token, third, fourth.result().fencing_token]
             self.assertEqual(numbers, sorted(set(numbers)))
 
-    @within_a_lease
+    @within(GRACE_S)
     def test_waiter_keeps_its_place_until_an_abandoned_lock_expires(self, lock):
         """The first waiter waits for longer than its own lease."""
         with LockHolder(self.grid) as native:
@@ -144,15 +162,17 @@ class Methods(GatewayCase):
             second = self.a.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
             wait_for_waiters(self.a, lock, 2)
             self.assertTrue(self.b.AcquireLock(lock=other, wait_ms=LONG_MS).acquired)
-            self.assertGreaterEqual(time.monotonic(), sent + abandoned.valid_ms / 1000)
-            self.assertFalse(self.is_renewed(abandoned))
+            with invariant():
+                self.assertGreaterEqual(time.monotonic(), sent + abandoned.valid_ms / 1000)
+            with invariant():
+                self.assertFalse(self.is_renewed(abandoned))
             idle(0.2)
             native.call("release")
             self.assertGreater(asked + first.result().valid_ms / 1000, time.monotonic() + 1)
             self.assertFalse(second.done())
             second.cancel()
 
-    @within_a_lease
+    @within(LEASE_S)
     def test_cancelled_calls_leave_the_lock_free(self, lock):
         """Some are cancelled while they wait, and some just as they win."""
         holder = self.acquire(lock)
@@ -180,29 +200,32 @@ class Methods(GatewayCase):
                 return
         self.fail("a cancelled call keeps the lock")
 
-    @within_a_lease
+    @within(GRACE_S)
     def test_long_poll_returns_before_its_deadline(self, lock):
         self.acquire(lock)
         self.assertFalse(self.b.AcquireLock(lock=lock, wait_ms=LONG_MS, timeout=1.2).acquired)
 
-    @within_a_lease
+    @within(LEASE_S)
     def test_dropped_lock_is_lost_and_its_name_is_looked_up_again(self, lock):
         holder = self.acquire(lock)
         waiter = self.b.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
         wait_for_waiters(self.a, lock, 1)
         self.grid.mcomp("region", "drop", lock)
         self.grid.mcomp("region", "create", f"{lock}.data", 64, "--node", 1)
-        self.assertFalse(self.is_renewed(holder))
+        with invariant():
+            self.assertFalse(self.is_renewed(holder))
         self.assertGreater(waiter.result().fencing_token, holder.fencing_token)
         self.assertFalse(self.a.AcquireLock(lock=lock).acquired)
-        self.assertEqual(self.a.Read(region=f"{lock}.data", length=64).data, bytes(64))
+        with invariant():
+            self.assertEqual(self.a.Read(region=f"{lock}.data", length=64).data, bytes(64))
 
-    @within_a_lease
+    @within(LEASE_S)
     def test_forged_token_has_no_effect(self, lock):
         holder = self.acquire(lock)
         address = json.loads(self.grid.mcomp("--json", "lock", "list", lock).stdout)["address"]
         forged = forge_token(address, holder.fencing_token << 16 | 0xffff)
-        self.assertFalse(self.a.RenewLock(lock_token=forged).renewed)
+        with invariant():
+            self.assertFalse(self.a.RenewLock(lock_token=forged).renewed)
         self.a.ReleaseLock(lock_token=forged)
         self.assertTrue(self.is_renewed(holder))
         self.assert_refused(Status.OUT_OF_RANGE, "not within the grid", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
@@ -252,7 +275,7 @@ class Restarts(GatewayCase):
         with Grid(nodes=2) as grid:
             self.check_survival(grid)
 
-    @within_a_lease
+    @within(GRACE_S)
     def check_survival(self, grid, lock):
         with Client(grid, 0) as first:
             grant = first.AcquireLock(lock=lock, holder="ana")
@@ -283,14 +306,15 @@ class Restarts(GatewayCase):
         with Grid(nodes=2) as grid:
             self.check_shutdown(grid)
 
-    @within_a_lease
+    @within(GRACE_S)
     def check_shutdown(self, grid, lock):
         with Client(grid, 0) as leaving, Client(grid, 1) as staying:
             staying.AcquireLock(lock=lock, holder="ana")
             watch = leaving.start("WatchLock", lock=lock, watch_token=leaving.WatchLock(lock=lock).watch_token, wait_ms=LONG_MS)
             waiter = leaving.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
             wait_for_waiters(staying, lock, 1)
-            self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
+            with invariant():
+                self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
             grid.start(0)
             self.assertEqual((waiter.exception(), watch.exception()), (None, None))
             self.assertFalse(waiter.result().acquired)
@@ -299,7 +323,7 @@ class Restarts(GatewayCase):
 
 
 class Limits(GatewayCase):
-    @within_a_lease
+    @within(LEASE_S)
     def test_waiting_calls_leave_memory_for_the_release(self, lock):
         with Grid(server='max_buffers = "64MiB"') as grid, Client(grid) as holder, contextlib.ExitStack() as stack:
             token = holder.AcquireLock(lock=lock).lock_token
@@ -314,7 +338,8 @@ class Limits(GatewayCase):
             refusal = wait_until(add_waiters, what="a refusal")[0]
             self.assertEqual((refusal.code(), is_not_applied(refusal)), (Status.RESOURCE_EXHAUSTED, True))
             self.assertIn("calls with wait_ms", refusal.details())
-            self.assertEqual(len(holder.Read(address=0, length=1 << 19).data), 1 << 19)
+            with invariant():
+                self.assertEqual(len(holder.Read(address=0, length=1 << 19).data), 1 << 19)
             holder.ReleaseLock(lock_token=token)
             wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), LONG_MS / 1000, "the next holder")
 
@@ -329,20 +354,23 @@ class Rights(GatewayCase):
                 clients = [stack.enter_context(Client(grid, certificate=grid.authorities[grid.name].user(name))) for name in ("ana", "bo", "cy")]
                 self.check_users(grid, clients)
 
-    @within_a_lease
+    @within(GRACE_S)
     def check_users(self, grid, clients, lock):
         ana, bo, cy = clients
         token = ana.AcquireLock(lock=lock).lock_token
         self.assertEqual(cy.WatchLock(lock=lock).holder_count, 1)
-        self.assert_refused(Status.PERMISSION_DENIED, "write", cy.AcquireLock, lock=lock)
+        with invariant():
+            self.assert_refused(Status.PERMISSION_DENIED, "write", cy.AcquireLock, lock=lock)
         for method in (cy.RenewLock, cy.ReleaseLock):
-            self.assert_refused(Status.PERMISSION_DENIED, "write", method, lock_token=token)
+            with invariant():
+                self.assert_refused(Status.PERMISSION_DENIED, "write", method, lock_token=token)
         for restart in (False, True):
             if restart:
                 grid.kill(0)
                 grid.start(0)
                 wait_until(lambda: all(is_reachable(client) for client in clients))
-            self.assertFalse(bo.RenewLock(lock_token=token).renewed)
+            with invariant():
+                self.assertFalse(bo.RenewLock(lock_token=token).renewed)
             bo.ReleaseLock(lock_token=token)
             self.assertFalse(bo.AcquireLock(lock=lock).acquired)
             self.assertTrue(ana.RenewLock(lock_token=token).renewed)

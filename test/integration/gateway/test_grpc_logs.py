@@ -9,6 +9,7 @@ from lib import case
 from lib.gateway import Client, GatewayCase, Status, api
 from lib.grid import Grid
 from lib.python_client import mcomp
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
@@ -160,12 +161,15 @@ class Restarts(GatewayCase):
         return poll
 
     def test_a_shutdown_ends_a_wait_with_an_empty_result(self):
-        def ends_empty():
+        def attempt(_scale):
             polls = [self.start_poll(), self.start_poll("missing", 0)]
             self.grid.kill(1 - self.log_node, signal.SIGTERM)
             self.grid.start(1 - self.log_node)
-            return all(not poll.exception() and poll.result().read_token and not poll.result().entries for poll in polls)
-        self.assertTrue(any(ends_empty() for _ in range(5)))  # A shutdown waits only briefly for its calls, so a slow machine may fail one.
+            for poll in polls:
+                if poll.code() in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):  # A shutdown waits only briefly for its calls.
+                    raise Late(poll.details())
+                self.assertTrue(poll.result().read_token and not poll.result().entries, poll.result())
+        repeat_if_stalled(self, 0.1, attempt)
 
     def test_a_wait_does_not_fail_if_the_node_of_the_log_is_killed(self):
         poll = self.start_poll()

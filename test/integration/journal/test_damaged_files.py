@@ -19,7 +19,8 @@ from lib import case
 from lib.grid import Grid, Port
 from lib.journaled import Journaled
 from lib.snapshots import take
-from lib.waiting import wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import wait_until
 from lib.wire import Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
@@ -231,11 +232,17 @@ class Journals(unittest.TestCase):
             """A slow disk adds a hint of its own."""
             return " ".join(one["text"] for one in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if one["check"] == "journal")
 
+        def check_refusal(timeout):
+            done = grid.mcomp("add", 8, 1, "--timeout", timeout, check=False)
+            self.assertNotEqual(done.returncode, 0)
+            assert_answered(done.stderr)
+            self.assertIn(b"cannot write its journal", done.stderr)
+
         with Journaled() as grid:
             count(grid, 3)
             os.rename(grid.journal(), f"{grid.disk}/away")
             wait_until(lambda: "deleted, moved or replaced" in findings())
-            with_growing_time_outs(lambda limit: self.assertIn(b"cannot write its journal", grid.mcomp("add", 8, 1, "--timeout", limit, check=False).stderr))
+            with_timeout_option(self, check_refusal)
             os.rename(f"{grid.disk}/away", grid.journal())
             wait_until(lambda: "deleted" not in findings())
             count(grid, 1)

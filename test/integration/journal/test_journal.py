@@ -25,7 +25,8 @@ from lib.lock_holder import LockHolder
 from lib.metrics import CONDITIONAL_METRICS
 from lib.pairs import segment_data
 from lib.snapshots import take
-from lib.waiting import idle, wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, repeat_if_stalled, timing, with_timeout_option
+from lib.waiting import idle, wait_until
 from lib.wire import Closed, Connection, request
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
@@ -282,10 +283,10 @@ class AsyncJournal(unittest.TestCase):
                     self.assertEqual(node.call("read", address=0, length=3).get("read"), {"data": b"old"})
 
     def test_clients_wait_for_a_slow_disk(self) -> None:
-        self.assertTrue(any(self.write_to_a_stuck_disk() for _ in range(5)), "replies wait for a disk that was not late yet")
+        repeat_if_stalled(self, 1, lambda _: self.write_to_a_stuck_disk())
 
-    def write_to_a_stuck_disk(self) -> bool:
-        """Returns True if the first write was acknowledged. After a stall of a second, the disk is already late for it."""
+    def write_to_a_stuck_disk(self) -> None:
+        """The first write must be acknowledged. After a stall of a second, the disk is already late for it."""
         with self.grid() as grid:
             stuck = f"{grid.disk}/stuck"
             with Connection(grid.port()) as node:
@@ -312,7 +313,8 @@ class AsyncJournal(unittest.TestCase):
             grid.start()
             with Connection(grid.port()) as node:
                 self.assertLessEqual(self.count_changes(node), sent + 1)
-        return 1002 in acknowledged
+        with timing():
+            self.assertIn(1002, acknowledged, "replies wait for a disk that was not late yet")
 
     def test_nothing_is_lost_after_switching_to_always(self) -> None:
         with self.grid() as grid:
@@ -489,8 +491,9 @@ class Startup(unittest.TestCase):
             def is_refused(*command: str | int) -> None:
                 def check(time_out: str) -> None:
                     done = grid.mcomp(*command, "--timeout", time_out, check=False)
+                    assert_answered(done.stderr)
                     self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
-                with_growing_time_outs(check)
+                with_timeout_option(self, check)
 
             def renewals() -> int:
                 operations = json.loads(grid.mcomp("--json", "stats").stdout)[0]["operations"]

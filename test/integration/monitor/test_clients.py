@@ -19,7 +19,8 @@ from typing import Any
 from lib import case
 from lib.grid import Grid, Port, program
 from lib.pairs import Pairs
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Closed, Connection, tls_context
 
 MIB = 1 << 20
@@ -118,11 +119,12 @@ class Unsecured(unittest.TestCase):
 
         def check(time_out: str, *arguments: str) -> str:
             done = self.grid.mcomp("--timeout", time_out, *arguments, check=False)
+            assert_answered(done.stderr)
             self.assertEqual(done.returncode, 4)
             self.assertIn(b"node 1", done.stderr)
             return done.stdout.decode()
-        with_growing_time_outs(lambda time_out: self.assertIn(" here ", check(time_out, "clients")))
-        with_growing_time_outs(lambda time_out: check(time_out, "clients", "end", "127.0.0.1"))
+        with_timeout_option(self, lambda time_out: self.assertIn(" here ", check(time_out, "clients")))
+        with_timeout_option(self, lambda time_out: check(time_out, "clients", "end", "127.0.0.1"))
 
     def test_a_server_of_an_earlier_release(self) -> None:
         """An old server treats these operations as unknown. A proxy simulates that by changing their field numbers."""

@@ -21,7 +21,8 @@ from lib.clock import DAY_NS, ClockGrid
 from lib.grid import Grid, Port, program
 from lib.memory_loss import lose_memory, start_on_new_machine
 from lib.snapshots import Exchange, begin_collection, directory, files, take
-from lib.waiting import wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import wait_until
 from lib.wire import Connection, frame, take_varint
 
 K = 1 << 20
@@ -337,8 +338,9 @@ class SomeNodesLost(MemoryLossTestCase):
             def check_read_error(time_out: str) -> None:
                 read = grid.mcomp("read", K, 5, "--timeout", time_out, check=False)
                 self.assertEqual((read.returncode, read.stdout), (4, b""))
+                assert_answered(read.stderr)
                 self.assertIn(b"lost its memory", read.stderr)
-            with_growing_time_outs(check_read_error)
+            with_timeout_option(self, check_read_error)
             shown = grid.mcomp("status", check=False)
             self.assertEqual([shown.returncode, *(grid.mcomp("status", "--node", node, check=False).returncode for node in range(3))], [1, 0, 1, 0])
             self.assertRegex(shown.stdout.decode(), r"(?m)^ +1  lost ")

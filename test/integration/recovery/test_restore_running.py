@@ -18,8 +18,9 @@ from lib import case
 from lib.grid import Grid, program
 from lib.restorer import Restorer
 from lib.snapshots import FROZEN, Exchange, directory, late, take
+from lib.stalls import assert_answered, with_timeout_option
 from lib.txn import Session, prepare_on_all, said, write
-from lib.waiting import PATIENCE, wait_for_end, wait_until, with_growing_time_outs
+from lib.waiting import PATIENCE, wait_for_end, wait_until
 from lib.wire import Connection
 
 MIB = 1 << 20
@@ -227,8 +228,9 @@ class Others(Running):
 
                 def refused(time_out):
                     done = grid.mcomp("--timeout", time_out, "read", K, 4, check=False)
+                    assert_answered(done.stderr)
                     self.assertEqual((done.returncode, b"mcompd --reset" in done.stderr), (UNREACHABLE, True), done.stderr)
-                with_growing_time_outs(refused)
+                with_timeout_option(self, refused)
                 answer = take(grid)
                 self.assertNotEqual(answer["status"], "OK")
                 self.assertIn("being restored from a snapshot", answer["message"])
@@ -275,9 +277,10 @@ class Others(Running):
 
                 def refused(time_out):
                     done = self.restore(grid, file, "--timeout", time_out, check=False)
+                    assert_answered(done.stderr)
                     self.assertEqual((done.returncode, b"another restore is in progress" in done.stderr, b"nothing was changed" in done.stderr),
                                      (UNREACHABLE, True, True), done.stderr)
-                with_growing_time_outs(refused)
+                with_timeout_option(self, refused)
                 self.assertEqual(states(grid), [PART, SERVES, SERVES])
             self.restore(grid, file)
             self.assertEqual((states(grid), image(grid)), ([SERVES] * 3, expected))

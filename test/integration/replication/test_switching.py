@@ -14,7 +14,8 @@ from lib import case
 from lib.c_client import Client
 from lib.grid import Port, program, sanitized
 from lib.pairs import Pairs
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
+from lib.stalls import assert_answered, with_timeout_option
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Connection
 
 K = 1 << 20
@@ -67,9 +68,11 @@ class Switching(unittest.TestCase):
 
             def check_refusal(time_out: str) -> None:
                 refused = self.try_mcomp(grid, "--timeout", time_out, "copies", "1")
+                if "check that 'mcompd --node 1' runs" not in refused.stderr:
+                    assert_answered(refused.stderr)
                 self.assertEqual(refused.returncode, 1)
                 self.assertIn("check that 'mcompd --node 1' runs", refused.stderr)
-            with_growing_time_outs(check_refusal)
+            with_timeout_option(self, check_refusal)
             super(Pairs, grid).start(1)
             self.assertEqual(self.try_mcomp(grid, "copies", "1").returncode, 0)
             self.assertEqual(self.roles(grid), {"home": "primary", "second": "waiting"})

@@ -20,6 +20,7 @@ from lib import case, wire
 from lib.grid import Daemon, Grid, program
 from lib.pairs import Pairs
 from lib.snapshots import SCHEMA, Exchange, take
+from lib.stalls import Late, with_short_timeout
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 PROTO = pathlib.Path(__file__).resolve().parents[3] / "proto"
@@ -281,16 +282,19 @@ class Rights(unittest.TestCase):
 
     def test_a_gateway_is_disconnected_when_either_certificate_expires(self) -> None:
         authority = self.grid.authorities[self.grid.name]
-        for seconds in (2, 8, 32, 128):  # until the connections are made in time
+
+        def check(seconds: float) -> None:
+            valid_until = int(time.time()) + seconds - 1  # certificates count whole seconds
             self.certificates["brief"] = authority.issue("brief-node", "node/1", last_day=seconds / 86400).environment()
-            end_s = int(time.time()) + seconds
+            end_s = int(time.time() + seconds)
             try:
                 connections = [*self.impersonate("ana", sender="brief"), *self.impersonate("ana", expiry_s=end_s)]
-            except (AssertionError, OSError, wire.Closed, wire.Malformed):
-                continue
+            except (AssertionError, OSError, wire.Closed, wire.Malformed) as error:
+                if time.time() < valid_until:
+                    raise
+                raise Late(f"a certificate expired before the connections were made: {error}") from error
             self.assert_closed(*connections)
-            return
-        self.fail("the certificates were refused before they expired")
+        with_short_timeout(self, check, 2)
 
     def test_a_gateway_is_listed_and_logged_with_its_user(self) -> None:
         path = pathlib.Path(self.grid.path("operations.log"))

@@ -15,7 +15,8 @@ from lib.nbd import (DISCONNECT, FAST_ZERO, FLUSH, FUA, MULTI_CONN, PLUGIN, READ
                  Disk, Nbdkit, missing, plain_environment)
 from lib.snapshots import directory, files
 from lib.replicated import ReplicatedGrid
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
+from lib.stalls import Late, with_timeout_option
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
 K = 4100 * 1024  # not a multiple of what disks are divided by
@@ -232,6 +233,17 @@ class Plugin(Checks):
 
 @unittest.skipIf(missing(), missing())
 class Failures(Checks):
+    def with_timeout(self, check):
+        """Runs check(timeout). The plugin reports a request that timed out as EIO."""
+        def attempt(timeout):
+            try:
+                check(timeout)
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                raise Late(f"a request to a live node failed: {error}") from error
+        with_timeout_option(self, attempt)
+
     def test_servers_that_are_killed_are_waited_for(self):
         """Each block has one writer; what it was told to be written last is there in the end, and nobody ever sees half of a page."""
         size, blocks, count = 3 * PIECE, 8, 3
@@ -330,7 +342,7 @@ class Failures(Checks):
         with three_nodes() as grid:
             grid.mcomp("write", K, stdin=b"kept")
             grid.kill(1)
-            with_growing_time_outs(check)
+            self.with_timeout(check)
 
     def test_a_write_that_failed_does_not_come_behind_a_later_one(self):
         def check(timeout):
@@ -344,7 +356,7 @@ class Failures(Checks):
                 disk.write(0, b"later")
                 self.assertEqual(disk.read(0, 5), b"later")
         with three_nodes() as grid:
-            with_growing_time_outs(check)
+            self.with_timeout(check)
 
     def test_a_client_that_has_gone_has_written_what_it_sent(self):
         with three_nodes() as grid, serve(grid) as nbdkit, Disk(nbdkit) as other:

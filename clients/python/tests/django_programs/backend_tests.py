@@ -17,6 +17,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S
 
 import mcomp
@@ -31,10 +32,10 @@ suite = importlib.import_module("cache.tests")
 
 
 def tolerate_slow_machine(test):
-    """Wraps a test that must make a call before a key expires. If it fails, it is repeated with longer timeouts and sleeps."""
+    """Wraps a test that must make a call before a key expires. After a stall, it is repeated with longer timeouts and sleeps."""
     real_time, get_timeout = suite.time, GridCache.get_backend_timeout
 
-    def run(self, factor=1):
+    def attempt(self, factor):
         def stretched(*arguments):
             seconds = get_timeout(*arguments)
             return seconds and seconds * factor
@@ -42,12 +43,12 @@ def tolerate_slow_machine(test):
         try:
             with mock.patch.object(suite, "time", slow_time), mock.patch.object(GridCache, "get_backend_timeout", stretched):
                 getattr(test, "__wrapped__", test)(self)
-        except AssertionError:
-            if factor >= 16:
+        except AssertionError as error:
+            if not str(error).startswith(("False is not", "None != ")):  # these mean that a key is missing
                 raise
             cache.clear()
-            run(self, 4 * factor)
-    return run
+            raise Late(f"a key has expired: {error}") from error
+    return lambda self: repeat_if_stalled(self, 1, lambda factor: attempt(self, factor))
 
 
 # Like Django's tests of Redis and memcached, this omits the two caches with MAX_ENTRIES, so the three tests of culling are skipped.
