@@ -3,26 +3,18 @@
  *
  *      batch_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if all pass. */
 #include <pthread.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_jobs.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
-#define HOUR_MS 3600000u
 #define KEYS 6000u
 #define VALUE_BYTES 3000u
 #define THREADS 4u
 #define UPDATES 50u
 
 static const char *config;
-static struct mcomp *grid;
-static _Thread_local struct mcomp_error error;
 
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 #define EXPECT_UPGRADE(call) CHECK((call) == MCOMP_UNIMPLEMENTED && strstr(error.text, "upgrade the servers first"))
 
 static struct mcomp_dict *open_dict(struct mcomp *handle, const char *name)
@@ -237,18 +229,14 @@ static void test_old_server(void)
 
 int main(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } tests[] = {{"growth", test_growth}, {"updates", test_updates}, {"lost", test_lost_connections}, {"old", test_old_server}};
-    for (size_t i = 0; argc == 3 && i < sizeof tests / sizeof *tests; i++) {
-        if (strcmp(argv[2], tests[i].name) != 0)
-            continue;
-        config = argv[1];
-        EXPECT(MCOMP_OK, mcomp_open(&grid, config, NULL, &error));
-        tests[i].run();
-        mcomp_close(grid);
-        return 0;
-    }
-    return 2;
+    static const struct test_group groups[] = {
+        {"growth", test_growth}, {"updates", test_updates}, {"lost", test_lost_connections},
+        {"old", test_old_server}, {0},
+    };
+    CHECK(argc >= 3);
+    config = argv[1];
+    EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
+    run_group(groups, argv[2]);
+    mcomp_close(grid);
+    return 0;
 }

@@ -7,35 +7,19 @@
  *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
 #include <pthread.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_dict.h"
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
 #define THREADS 4u
-#define MIB ((uint64_t)1 << 20)
-
-static struct mcomp *grid;
-static struct mcomp_error error;
-
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_dict *open_dict(const char *name, const struct mcomp_dict_options *options)
 {
     struct mcomp_dict *dict;
     EXPECT(MCOMP_OK, mcomp_dict_open(grid, name, options, &dict, T, &error));
     return dict;
-}
-
-static bool value_equals(const struct mcomp_value *found, struct mcomp_value expected)
-{
-    return found->type == expected.type && found->integer == expected.integer && found->real == expected.real && found->bytes == expected.bytes &&
-           (expected.bytes == 0 || memcmp(found->data, expected.data, expected.bytes) == 0);
 }
 
 static enum mcomp_status put(struct mcomp_dict *dict, const char *key, struct mcomp_value value)
@@ -290,28 +274,6 @@ static void test_sharding(void)
 
 /* ---- call queues ---- */
 
-struct call_result {
-    enum mcomp_status status;
-    bool done;
-};
-
-static void on_done(void *arg, const struct mcomp_completion *completion)
-{
-    *(struct call_result *)arg = (struct call_result){completion->status, true};
-    if (completion->error)
-        error = *completion->error;
-}
-
-static enum mcomp_status wait_for(struct mcomp_queue *queue, struct call_result *result)
-{
-    while (!result->done)
-        mcomp_queue_run(queue, -1);
-    result->done = false;
-    return result->status;
-}
-
-#define AWAIT(call) ((call) == MCOMP_OK ? wait_for(queue, &result) : MCOMP_INTERNAL)
-
 static void test_queue(void)
 {
     struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB});
@@ -416,19 +378,17 @@ static void count_in_threads(const char *total)
 
 int main(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"types", test_types}, {"scan", test_scan}, {"moves", test_replaced_region}, {"grows", test_growth},
-                 {"queue", test_queue}, {"spread", test_sharding}};
-    if (argc < 3)
-        return 2;
+    static const struct test_group groups[] = {
+        {"calls", test_calls}, {"types", test_types}, {"scan", test_scan},
+        {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
+        {"spread", test_sharding}, {0},
+    };
+    CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
-    for (size_t i = 0; i < sizeof tests / sizeof *tests; i++)
-        if (strcmp(argv[2], tests[i].name) == 0)
-            tests[i].run();
     if (strcmp(argv[2], "count") == 0 && argc == 4)
         count_in_threads(argv[3]);
+    else
+        run_group(groups, argv[2]);
     mcomp_close(grid);
     return 0;
 }

@@ -8,35 +8,18 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_jobs.h"
 #include "mcomp_region.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
-#define HOUR_MS 3600000u
 #define THREADS 4u
-#define MIB ((uint64_t)1 << 20)
-
-static struct mcomp *grid;
-static struct mcomp_error error;
-
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_jobs *open_jobs(const char *name, const struct mcomp_jobs_options *options)
 {
     struct mcomp_jobs *jobs;
     EXPECT(MCOMP_OK, mcomp_jobs_open(grid, name, options, &jobs, T, &error));
     return jobs;
-}
-
-static bool value_equals(const struct mcomp_value *found, struct mcomp_value expected)
-{
-    return found->type == expected.type && found->integer == expected.integer && found->real == expected.real && found->bytes == expected.bytes &&
-           (expected.bytes == 0 || memcmp(found->data, expected.data, expected.bytes) == 0);
 }
 
 static enum mcomp_status put(struct mcomp_jobs *jobs, int64_t integer)
@@ -348,28 +331,6 @@ static void test_growth(void)
 
 /* ---- call queues ---- */
 
-struct call_result {
-    enum mcomp_status status;
-    bool done;
-};
-
-static void on_done(void *arg, const struct mcomp_completion *completion)
-{
-    *(struct call_result *)arg = (struct call_result){completion->status, true};
-    if (completion->error)
-        error = *completion->error;
-}
-
-static enum mcomp_status wait_for(struct mcomp_queue *queue, struct call_result *result)
-{
-    while (!result->done)
-        mcomp_queue_run(queue, -1);
-    result->done = false;
-    return result->status;
-}
-
-#define AWAIT(call) ((call) == MCOMP_OK ? wait_for(queue, &result) : MCOMP_INTERNAL)
-
 static void test_queue(void)
 {
     struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.bytes = MIB});
@@ -490,20 +451,18 @@ static void work_in_threads(const char *jobs)
 
 int main(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"next", test_next},   {"types", test_types}, {"scan", test_scan}, {"waits", test_waiting},
-                 {"keeps", test_lease_renewal}, {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
-                 {"closes", test_close_releases_jobs}, {"outage", test_outage}};
-    if (argc < 3)
-        return 2;
+    static const struct test_group groups[] = {
+        {"calls", test_calls}, {"next", test_next}, {"types", test_types},
+        {"scan", test_scan}, {"waits", test_waiting}, {"keeps", test_lease_renewal},
+        {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
+        {"closes", test_close_releases_jobs}, {"outage", test_outage}, {0},
+    };
+    CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
-    for (size_t i = 0; i < sizeof tests / sizeof *tests; i++)
-        if (strcmp(argv[2], tests[i].name) == 0)
-            tests[i].run();
     if (strcmp(argv[2], "work") == 0 && argc == 4)
         work_in_threads(argv[3]);
+    else
+        run_group(groups, argv[2]);
     mcomp_close(grid);
     return 0;
 }

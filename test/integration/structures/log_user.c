@@ -7,22 +7,12 @@
  *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
 #include <pthread.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_log.h"
 #include "mcomp_region.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
-#define MIB ((uint64_t)1 << 20)
 #define MANY 500u
-
-static struct mcomp *grid;
-static struct mcomp_error error;
-
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_log *open_log(const char *name, const struct mcomp_log_options *options)
 {
@@ -188,17 +178,16 @@ static void test_queue(void)
 
 int main(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue}, {"replaced", test_replaced}};
+    static const struct test_group groups[] = {
+        {"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue},
+        {"replaced", test_replaced}, {0},
+    };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
-    if (argc > 3)
+    if (strcmp(argv[2], "append") == 0 && argc == 4)
         append_many(strtoull(argv[3], NULL, 10));
-    for (size_t i = 0; i < sizeof tests / sizeof *tests; i++)
-        if (strcmp(argv[2], tests[i].name) == 0)
-            tests[i].run();
+    else
+        run_group(groups, argv[2]);
     mcomp_close(grid);
     return 0;
 }

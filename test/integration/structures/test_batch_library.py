@@ -1,14 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """What the shared scenarios cannot show of the C library: batches while a dictionary splits, concurrent updates, lost connections and old servers."""
-import os
-import subprocess
-import unittest
-
 from lib import case, wire
-from lib.grid import Grid, program
+from lib.grid import Grid
 from lib.relay import Relay
-from lib.waiting import PROGRAM_S
+from library_case import LibraryCase
 
 BATCHES = ("dict_get_many", "dict_put_many", "dict_remove_many")
 NEW_REQUESTS = {*BATCHES, "dict_peek", "job_get", "job_wait"}
@@ -28,20 +24,15 @@ def as_seen_by_release_0_3(body):
     return body
 
 
-class Batches(unittest.TestCase):
-    def run_group(self, grid, name, **environment):
-        done = subprocess.run([program("batch_user"), grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True,
-                              env={**os.environ, **environment})
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
-
+class Batches(LibraryCase):
     def test_a_batch_grows_and_splits_the_dictionary(self):
         for local in ("yes", "no"):
             with self.subTest(local=local), Grid(nodes=4, segment_size="16MiB", migration="full") as grid:
-                self.run_group(grid, "growth", MCOMP_LOCAL=local)
+                self.run_group(grid, "batch_user", "growth", MCOMP_LOCAL=local)
 
     def test_updates(self):
         with Grid(segment_size="8MiB") as grid:
-            self.run_group(grid, "updates")
+            self.run_group(grid, "batch_user", "updates")
 
     def test_only_reads_are_resent_unless_the_program_allows_more(self):
         seen = set()
@@ -54,12 +45,12 @@ class Batches(unittest.TestCase):
                 relay.cut()
             return body
         with Grid(segment_size="8MiB", tls=False) as grid, Relay(grid, cut_at_first_batch) as relay:
-            self.run_group(grid, "lost", MCOMP_LOCAL="no")
+            self.run_group(grid, "batch_user", "lost", MCOMP_LOCAL="no")
         self.assertEqual(len(seen), 4)
 
     def test_old_server(self):
         with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, as_seen_by_release_0_3):
-            self.run_group(grid, "old", MCOMP_LOCAL="no")
+            self.run_group(grid, "batch_user", "old", MCOMP_LOCAL="no")
 
 
 if __name__ == "__main__":

@@ -3,34 +3,25 @@
 """Dictionaries in the C library: every call, regions that grow, move or fill up, and counters during server kills."""
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import unittest
 
 from lib import case, wire
-from lib.grid import Grid, program, sanitized
+from lib.grid import program, sanitized
 from lib.relay import Relay
 from lib.waiting import PROGRAM_S
+from library_case import LibraryCase
 
-MIB = 1 << 20
 
-
-class Library(unittest.TestCase):
-    def open(self, nodes: int) -> None:
-        self.grid = self.enterContext(Grid(nodes=nodes, segment_size=8 * MIB))
-
+class Library(LibraryCase):
     def test_calls(self) -> None:
-        for nodes, name in ((2, "calls"), (2, "types"), (2, "scan"), (2, "moves"), (1, "grows"), (1, "queue"), (3, "spread")):
-            with self.subTest(name):
-                self.open(nodes)
-                done = subprocess.run([program("dict_user"), self.grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
-                self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.run_groups("dict_user", "grows", "queue", nodes=1)
+        self.run_groups("dict_user", "calls", "types", "scan", "moves", nodes=2)
+        self.run_groups("dict_user", "spread", nodes=3)
 
     def test_calls_without_direct_reads(self) -> None:
-        self.open(1)
-        done = subprocess.run([program("dict_user"), self.grid.config, "types"], timeout=PROGRAM_S, check=False, env={**os.environ, "MCOMP_LOCAL": "no"})
-        self.assertEqual(done.returncode, 0)
+        self.run_groups("dict_user", "types", nodes=1, MCOMP_LOCAL="no")
 
     @unittest.skipIf(sanitized(), "then the server is always asked")
     def test_gets_on_the_same_machine_need_no_server(self) -> None:

@@ -2,20 +2,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Workers in the C library: priorities, outages, graceful stops, backoff and failed jobs."""
 import subprocess
-import unittest
 import zlib
 
 from lib import case
 from lib.grid import Grid, program
 from lib.waiting import PROGRAM_S
+from library_case import LibraryCase
 
 
-class Workers(unittest.TestCase):
+class Workers(LibraryCase):
     def test_calls(self):
-        for name in ("backoff", "priority", "stop", "grace", "failures"):
-            with self.subTest(name), Grid(nodes=2, segment_size="8MiB") as grid:
-                done = subprocess.run([program("worker_user"), grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
-                self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.run_groups("worker_user", "backoff", "priority", "stop", "grace", "failures", nodes=2)
 
     def test_a_node_that_is_down_does_not_stop_other_queues(self):
         node = zlib.crc32(b"a") % 2

@@ -6,23 +6,14 @@
  *
  *  Exits with 0 if all checks pass. */
 #include <pthread.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_jobs.h"
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
 #define THREADS 4u
 #define WORD ((uint64_t)7 << 20) /* an address past all regions */
-
-static struct mcomp *grid;
-static _Thread_local struct mcomp_error error;
-
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_dict *open_dict(const char *name, uint64_t bytes)
 {
@@ -279,21 +270,16 @@ static void do_jobs(long count)
 
 int main(int argc, char **argv)
 {
-    if (argc < 3)
-        return 2;
+    static const struct test_group groups[] = {
+        {"calls", test_calls}, {"grows", test_growth}, {"gone", test_dropped_region},
+        {"long", test_oversized_transaction}, {"nodes", test_multiple_nodes}, {0},
+    };
+    CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     if (strcmp(argv[2], "work") == 0 && argc == 4)
         do_jobs(strtol(argv[3], NULL, 10));
-    else if (strcmp(argv[2], "grows") == 0)
-        test_growth();
-    else if (strcmp(argv[2], "gone") == 0)
-        test_dropped_region();
-    else if (strcmp(argv[2], "long") == 0)
-        test_oversized_transaction();
-    else if (strcmp(argv[2], "nodes") == 0)
-        test_multiple_nodes();
     else
-        test_calls();
+        run_group(groups, argv[2]);
     mcomp_close(grid);
     return 0;
 }

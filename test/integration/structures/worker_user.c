@@ -5,26 +5,17 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdbool.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "library_user.h"
 #include "mcomp_jobs.h"
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* timeout in ms; only a hang reaches it */
-#define HOUR_MS 3600000u
 #define FAILED_JOBS 100u
 #define RACES 40u
 
-static struct mcomp *grid;
 static struct mcomp_jobs *queues[2]; /* "a" and "d", which are on different nodes */
 static struct mcomp_worker *worker;
-static _Thread_local struct mcomp_error error;
-
-#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static uint64_t put(size_t queue, int64_t integer, uint64_t delay_ms)
 {
@@ -243,23 +234,19 @@ static void test_failures(void)
 
 int main(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } tests[] = {{"backoff", test_backoff},         {"priority", test_priority}, {"outage", test_outage},
-                 {"stop", test_stop_while_waiting}, {"grace", test_grace},       {"failures", test_failures}};
-    for (size_t i = 0; argc == 3 && i < sizeof tests / sizeof *tests; i++) {
-        if (strcmp(argv[2], tests[i].name) != 0)
-            continue;
-        EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], &(struct mcomp_options){.timeout_ms = T}, &error));
-        for (size_t queue = 0; queue < 2; queue++)
-            EXPECT(MCOMP_OK, mcomp_jobs_open(grid, queue ? "d" : "a", &(struct mcomp_jobs_options){.attempts = 2}, &queues[queue], T, &error));
-        tests[i].run();
-        mcomp_worker_close(worker);
-        mcomp_jobs_close(queues[0]);
-        mcomp_jobs_close(queues[1]);
-        mcomp_close(grid);
-        return 0;
-    }
-    return 2;
+    static const struct test_group groups[] = {
+        {"backoff", test_backoff}, {"priority", test_priority}, {"outage", test_outage},
+        {"stop", test_stop_while_waiting}, {"grace", test_grace}, {"failures", test_failures},
+        {0},
+    };
+    CHECK(argc >= 3);
+    EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], &(struct mcomp_options){.timeout_ms = T}, &error));
+    for (size_t queue = 0; queue < 2; queue++)
+        EXPECT(MCOMP_OK, mcomp_jobs_open(grid, queue ? "d" : "a", &(struct mcomp_jobs_options){.attempts = 2}, &queues[queue], T, &error));
+    run_group(groups, argv[2]);
+    mcomp_worker_close(worker);
+    mcomp_jobs_close(queues[0]);
+    mcomp_jobs_close(queues[1]);
+    mcomp_close(grid);
+    return 0;
 }
