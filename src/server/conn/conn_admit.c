@@ -5,6 +5,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/join/responder.h"
+#include "server/request/admission.h"
 
 #define REFUSAL_PAUSE_NS 2000000u /* Requests closer together than this count as one pipelined batch. */
 
@@ -49,7 +50,7 @@ static bool admit_first_request(struct conn *conn, const struct request *request
         conn_log(conn, MCOMP_UNAUTHENTICATED, "hello", CHANNEL_NO_TLS_TEXT);
         return close_with_error(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
     }
-    if (request->is_valid && op_check(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK &&
+    if (request->is_valid && admission_validate(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK &&
         (server->council ? is_from_peer(request) : join_is_request(request->body, (size_t)(request->end - request->body)))) {
         conn->state = CONN_LEAVING;
         return false;

@@ -193,87 +193,50 @@ static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t cou
     conn->state = CONN_CLOSING;
 }
 
-/** Executes short requests and appends their replies to the output batch. Returns the number executed. */
-static ALWAYS_INLINE unsigned run_plain_requests(struct conn *conn, const struct request *requests, unsigned count)
+/** Returns the journal position that the replies to short requests must wait for. Reads wait only for writes to the bytes that they read. Not inlined, to
+ *  keep the fast path small. */
+static __attribute__((noinline)) uint64_t journal_position_of_short(const struct node *node, const struct request *requests, unsigned count)
 {
-    struct io_thread *io = conn->io;
-    struct reply reply; /* the other fields of the reply are unused on this path */
-    reply.caller = &conn->caller;
-    reply.at = io->out + io->out_used;
-    reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = execute_short(&io->executor, requests, count, &reply);
-    io->out_used = (size_t)(reply.at - io->out);
-    return done;
-}
-
-/** Like run_plain_requests(), for a node with a journal. While the journal is failing, leaves the requests to execute(), which may reject them.
- *  Reads wait only for writes to the bytes that they read. Not inlined, to keep the fast path small. */
-static __attribute__((noinline)) unsigned run_journaled_requests(struct conn *conn, const struct request *requests, unsigned count)
-{
-    const struct node *node = conn->io->executor.node;
-    size_t before = conn->io->out_used;
     uint64_t position = 0;
-    unsigned reads = 0;
-    if (journal_writer_refuses_changes(node->journal))
-        return 0;
-    while (reads < count && requests[reads].message.op == WIRE_OP_READ)
-        reads++;
-    unsigned done = run_plain_requests(conn, requests, count);
-    for (unsigned i = 0; i < done && position != UINT64_MAX; i++) {
+    for (unsigned i = 0; i < count; i++) {
         const struct wire_request *message = &requests[i].message;
-        uint64_t seen = i < reads ? segment_journal_required_position(node->segment, message->address - node->base, message->length) : UINT64_MAX;
+        if (message->op != WIRE_OP_READ)
+            return UINT64_MAX;
+        uint64_t seen = segment_journal_required_position(node->segment, message->address - node->base, message->length);
         position = seen > position ? seen : position;
     }
-    conn_set_reply_position(conn, conn->io->out_used - before, position);
-    return done;
+    return position;
 }
 
-/** Executes the short reads and writes at the front of `requests`. Returns the number executed. */
-static unsigned run_short_requests(struct conn *conn, const struct request *requests, unsigned count)
-{
-    if (!is_plain(conn->io->executor.node, requests) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
-        return 0;
-    if (__builtin_expect(conn->io->executor.node->journal != NULL, 0))
-        return run_journaled_requests(conn, requests, count);
-    return run_plain_requests(conn, requests, count);
-}
-
-/** Executes the leading dictionary gets, puts and adds that qualify for the fast path. Returns the number executed. */
-static unsigned run_key_requests(struct conn *conn, const struct request *requests, const struct wire_key_request *keys, unsigned count)
+/** Offers `count` requests, starting at `first`, to the fast path for the first one's kind, and appends the replies to the output batch. Returns the number
+ *  executed. */
+static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct decoded_batch *batch, unsigned first, unsigned count)
 {
     struct io_thread *io = conn->io;
-    struct reply reply; /* the other fields of the reply are unused on this path */
-    if (conn->unusual || (conn->rights && rights_are_stale(conn->rights)) || time_slice_is_over(io))
+    const struct node *node = io->executor.node;
+    const struct request *requests = &batch->request[first];
+    bool is_structure = requests->has_key || requests->has_job;
+    if ((is_structure ? time_slice_is_over(io) : !is_plain(node, requests)) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
         return 0;
+    struct reply reply; /* the fast paths use no other fields */
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = dict_fast_path_execute(&io->executor, requests, keys, count, &reply);
+    reply.position = UINT64_MAX;
+    unsigned done = !is_structure       ? execute_short(&io->executor, requests, count, &reply)
+                    : requests->has_key ? dict_fast_path_execute(&io->executor, requests, &batch->key[first], count, &reply)
+                                        : job_fast_path_execute(&io->executor, requests, &batch->job[first], count, &reply);
     if (done == 0)
         return 0;
-    time_slice_charge(io, (uint64_t)done * TIME_SLICE_KEY_BYTES);
+    if (is_structure) { /* a step on a queue takes about twice as long as a put */
+        time_slice_charge(io, (uint64_t)done * (requests->has_job ? 2u : 1u) * TIME_SLICE_KEY_BYTES);
+        conn->has_sessions = true;
+    } else if (node->journal) {
+        reply.position = journal_position_of_short(node, requests, done);
+    }
     if (reply.position != UINT64_MAX)
         conn_set_reply_position(conn, (size_t)(reply.at - io->out) - io->out_used, reply.position);
     io->out_used = (size_t)(reply.at - io->out);
-    conn->has_sessions = true;
-    return done;
-}
-
-/** Executes the leading steps on a job queue that qualify for its fast path. Returns the number executed. */
-static __attribute__((noinline)) unsigned run_job_requests(struct conn *conn, const struct request *requests, const struct wire_job_request *jobs,
-                                                           unsigned count)
-{
-    struct io_thread *io = conn->io;
-    struct reply reply; /* the other fields of the reply are unused on this path */
-    if (conn->unusual || (conn->rights && rights_are_stale(conn->rights)) || time_slice_is_over(io))
-        return 0;
-    reply.caller = &conn->caller;
-    reply.at = io->out + io->out_used;
-    reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = job_fast_path_execute(&io->executor, requests, jobs, count, &reply);
-    time_slice_charge(io, (uint64_t)done * 2 * TIME_SLICE_KEY_BYTES); /* a step on a queue takes about twice as long as a put */
-    io->out_used = (size_t)(reply.at - io->out);
-    conn->has_sessions |= done > 0;
     return done;
 }
 
@@ -293,13 +256,10 @@ static ALWAYS_INLINE unsigned run_decoded_batch(struct conn *conn, struct decode
     do {
         struct request *request = &batch->request[done];
         unsigned executed = 0;
-        if (!request->has_key) {
-            executed = run_short_requests(conn, request, count - done);
-            if (!executed && request->has_job)
-                executed = run_job_requests(conn, request, &batch->job[done], count - done);
-        } else if (!is_declined && declines < DECLINES_MAX) {
-            executed = run_key_requests(conn, request, &batch->key[done], count - done);
-            declines = executed ? 0 : declines + 1;
+        if (!request->has_key || (!is_declined && declines < DECLINES_MAX)) {
+            executed = run_fast_path(conn, batch, done, count - done);
+            if (request->has_key)
+                declines = executed ? 0 : declines + 1;
         }
         is_declined = executed && request->has_key;
         if (!executed && !run_general_request(conn, request))

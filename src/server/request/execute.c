@@ -11,11 +11,8 @@
 #include "server/conn/buffers.h"
 #include "server/conn/tenants.h"
 #include "server/journal/writer.h"
-#include "server/names/directory_guard.h"
-#include "server/names/name_check.h"
-#include "server/names/name_rights.h"
+#include "server/request/admission.h"
 #include "server/request/feed.h"
-#include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -77,27 +74,10 @@ static inline bool needs_worker(const struct node *node, const struct operation 
     return operation->flags & OP_SLOW || (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
 }
 
-/** Returns true if a legacy client's request may run. Otherwise it is denied or deferred, and *executed is its result. */
-static __attribute__((noinline)) bool passes_legacy_guard(const struct executor *executor, const struct wire_request *request, struct reply *reply,
-                                                          enum execute_result *executed)
-{
-    do {
-        enum segment_outcome outcome = legacy_guard_check(executor, request);
-        if (outcome == SEGMENT_DONE)
-            return true;
-        *executed = outcome == SEGMENT_UNDONE ? reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT)
-                                              : reply_defer(reply, outcome);
-    } while (*executed == EXECUTED_WAIT && !segment_last_conflict(executor->node->segment, &reply->wait.location, &reply->wait.writes));
-    return false;
-}
-
 static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor, const struct wire_request *request, uint64_t payload,
                                                  struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
-    enum execute_result executed;
-    if (__builtin_expect(legacy_guard_applies(executor->node, reply->caller), 0) && !passes_legacy_guard(executor, request, reply, &executed))
-        return executed;
     if (!executor->may_sleep) {
         if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !executor->filter &&
             !journal_writer_refuses_changes(executor->node->journal))
@@ -109,49 +89,25 @@ static ALWAYS_INLINE enum execute_result run_operation(const struct executor *ex
         MC_ASSERT(!executor->may_sleep);
         return EXECUTED_WORKER;
     }
-    executed = operation->run(executor, request, reply);
+    enum execute_result executed = operation->run(executor, request, reply);
     while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(executor->node->segment, &reply->wait.location,
                                                                                                 &reply->wait.writes))
         executed = executor->may_sleep ? operation->run(executor, request, reply) : EXECUTED_WORKER;
     return executed;
 }
 
-/** Like run_operation(), for a caller to whom the directory's guard applies. */
-static __attribute__((noinline)) enum execute_result run_guarded(const struct executor *executor, const struct wire_request *request, uint64_t payload,
+/** Like run_operation(), for a caller to whom admission rules apply. */
+static __attribute__((noinline)) enum execute_result run_checked(const struct admission *admission, const struct wire_request *request, uint64_t payload,
                                                                  struct reply *reply)
 {
-    struct executor filtering = *executor;
-    struct directory_view view;
-    struct err err;
-    for (enum segment_outcome outcome; (outcome = directory_guard_check(executor, reply->caller, request, &view, &err)) != SEGMENT_DONE;) {
-        enum execute_result executed = outcome == SEGMENT_UNDONE ? reply_fail(executor->node, request, reply, err.code, err.text) : reply_defer(reply, outcome);
-        if (executed != EXECUTED_WAIT || segment_last_conflict(executor->node->segment, &reply->wait.location, &reply->wait.writes))
-            return executed;
-    }
-    filtering.filter = &view.filter;
-    return run_operation(view.is_needed ? &filtering : executor, request, payload, reply);
-}
-
-/** Like run_operation(), for a user with patterns. The name table may change at any time, so each attempt is authorized anew. */
-static __attribute__((noinline)) enum execute_result run_by_name(const struct executor *executor, const struct wire_request *request, uint64_t payload,
-                                                                 struct reply *reply)
-{
-    struct executor refusing;
-    struct err err;
-    enum name_verdict verdict = name_check_request(executor, request, reply, &err);
-    if (verdict == NAME_MUST_WAIT)
-        return EXECUTED_WAIT;
-    if (verdict == NAME_REFUSED)
-        return reply_fail(executor->node, request, reply, err.code, err.text);
-    if (verdict == NAME_REFUSED_IF_NEW) {
-        refusing = *executor;
-        refusing.refusal = &err;
-        executor = &refusing;
-    }
-    bool is_guarded = !executor->refusal && directory_guard_applies(executor->node, reply->caller);
-    enum execute_result executed = is_guarded ? run_guarded(executor, request, payload, reply) : run_operation(executor, request, payload, reply);
+    struct admission_verdict verdict;
+    if (!admission_check(admission, request, reply, &verdict))
+        return verdict.result;
+    const struct executor *executor = &verdict.executor;
+    enum execute_result executed = run_operation(executor, request, payload, reply);
     /* The epoch changes when a table takes rights away. The request must then be checked again, and stop observing the memory. */
-    if (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_PAGE && !reply->wait.region_epoch)
+    if (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_PAGE && !reply->wait.region_epoch &&
+        admission_is_by_name(reply->caller, &server_operations[request->op]))
         reply->wait.region_epoch = segment_region_epoch(executor->node->segment);
     return executed;
 }
@@ -305,33 +261,32 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     const struct node *node = executor->node;
     const struct operation *operation = &server_operations[request->op];
     struct err err;
-    uint32_t ticket = 0;
+    struct admission admission;
     reply->data = NULL;
     reply->status = MCOMP_OK;
     reply->aborted = reply->needs_disk = false;
     reply->position = UINT64_MAX;
-    enum mcomp_status code = op_check(node, reply->caller, request, &err);
+    enum mcomp_status code = admission_validate(node, reply->caller, request, &err);
     if (code != MCOMP_OK)
         return reject_request(executor, request, reply, code, err.text);
     if (is_blocked_by_journal(node, request))
         return reject_without_journal(executor, request, reply);
-    if (operation->flags & OP_GUARDED && !(ticket = restore_gate_enter(node->gate, executor->writer)))
+    if (!(operation->flags & OP_GUARDED))
+        admission_init(&admission, executor, reply->caller);
+    else if (!admission_enter(&admission, executor, reply->caller))
         return reject_while_restoring(executor, request, reply);
     if (has_stale_region_epoch(node, request->region_epoch)) {
-        if (ticket)
-            restore_gate_leave(node->gate, executor->writer, ticket);
+        admission_leave(&admission);
         return reject_request(executor, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
     /* Clients must never see bytes that a restore is replacing. */
-    MC_ASSERT(!MC_DEBUG || !ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
+    MC_ASSERT(!MC_DEBUG || !admission.ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
     if (operation->flags & OP_RESTORES && reply->caller->claim)
         restore_gate_claim(node->gate, reply->caller->claim, request->operand);
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum execute_result executed = is_checked_by_name(reply->caller, operation)   ? run_by_name(executor, request, payload, reply)
-                                   : directory_guard_applies(node, reply->caller) ? run_guarded(executor, request, payload, reply)
-                                                                                  : run_operation(executor, request, payload, reply);
+    enum execute_result executed = admission.rules ? run_checked(&admission, request, payload, reply) : run_operation(executor, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->needs_disk = rights_use_patterns() && changes_owners(node, request);
         reply->position = reply->needs_disk ? UINT64_MAX : journal_position_of(node, request, reply);
@@ -340,9 +295,9 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     if (executed == EXECUTED_DONE && may_reply)
         count_request(executor, request, reply, payload);
     if (reply->data)
-        reply->ticket = ticket;
-    else if (ticket)
-        restore_gate_leave(node->gate, executor->writer, ticket);
+        reply->ticket = admission.ticket;
+    else
+        admission_leave(&admission);
     if (__builtin_expect(may_reply, 1))
         return executed;
     reply->at = begin;
@@ -361,13 +316,13 @@ enum execute_result execute_rejection(const struct executor *executor, const str
     bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && wait_kind_polls_pages(reply->wait.kind));
     if (is_retryable || !(server_operations[request->op].flags & OP_RECORDED))
         return reject_request(executor, request, reply, status, text);
-    uint32_t ticket = restore_gate_enter(executor->node->gate, executor->writer);
-    if (!ticket)
+    struct admission admission;
+    if (!admission_enter(&admission, executor, reply->caller))
         return reject_while_restoring(executor, request, reply);
     enum execute_result executed = reject_transaction(executor, request, reply, status, text);
     MC_ASSERT(executed == EXECUTED_DONE); /* recording a rejection takes no lock that requests wait for */
     execute_record_stats(executor, request, reply, 0);
-    restore_gate_leave(executor->node->gate, executor->writer, ticket);
+    admission_leave(&admission);
     return executed;
 }
 
@@ -411,38 +366,24 @@ static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, ui
     return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length) : wire_put_write_result(out, message->id);
 }
 
-/** Checks the caller's rights by range and by name. *access caches the last region, since most requests of a batch use the same one. */
-static ALWAYS_INLINE bool may_access(const struct node *node, const struct caller *caller, struct name_access *access, bool write, uint64_t from, uint64_t to)
-{
-    if (caller->has_patterns && !name_access_covers(access, write, from, to))
-        *access = name_rights_get_access(node, caller, from);
-    return (caller->has_patterns && name_access_covers(access, write, from, to)) || rights_cover_range(caller->rights, write, from, to);
-}
-
 unsigned execute_short(const struct executor *executor, const struct request *request, unsigned count, struct reply *reply)
 {
     const struct node *node = executor->node;
     const struct caller *caller = reply->caller;
-    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
-    if (!ticket)
+    struct admission admission;
+    if (!admission_enter_fast(&admission, executor, caller))
         return 0;
     uint64_t length_max = short_length_max(node);
-    bool is_guarded = legacy_guard_applies(node, caller);
     uint8_t *out = reply->at;
     struct request_totals reads = {0}, writes = {0};
     unsigned done = 0;
-    struct name_access access = {0}; /* of the last region that was looked up by name */
     for (; done < count && is_plain(node, request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;
         if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
             break;
         bool is_read = message->op == WIRE_OP_READ;
-        if (__builtin_expect(is_guarded, 0) && legacy_guard_may_deny(node, message->address, length, !is_read))
-            break;
-        if (caller->rights && !may_access(node, caller, &access, !is_read, message->address, message->address + length))
-            break;
-        if (caller->rights && !is_read && directory_guard_is_near(node, message->address + length) && directory_guard_applies(node, caller))
+        if (!admission_allows(&admission, is_read ? ACCESS_READ_BYTES : ACCESS_WRITE_BYTES, message->address, length))
             break;
         uint8_t *data = put_reply_header(request, out);
         if ((is_read ? segment_read(node->segment, offset, length, data, false)
@@ -454,7 +395,7 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         add_to_totals(is_read ? &reads : &writes, length);
     }
     reply->at = out;
-    restore_gate_leave(node->gate, executor->writer, ticket);
+    admission_leave(&admission);
     count_short_requests(executor, caller, WIRE_OP_READ, &reads);
     count_short_requests(executor, caller, WIRE_OP_WRITE, &writes);
     return done;

@@ -64,22 +64,4 @@ void execute_prefetch(const struct node *node, const struct wire_request *reques
 /** Checks that `rights` permit the request, which must already be validated. Defined in op_check.c. */
 enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err);
 
-/** Returns true if the request is authorized inside the restore gate, by name_check_request(). */
-static inline bool is_checked_by_name(const struct caller *caller, const struct operation *operation)
-{
-    return caller->has_patterns && operation->flags & OP_GUARDED && operation->right != RIGHT_TO_CONNECT;
-}
-
-/** Validates a request, and authorizes it before it first runs, unless is_checked_by_name(). On failure, `err` holds the message for the client. */
-static inline enum mcomp_status op_check(const struct node *node, const struct caller *caller, const struct wire_request *request, struct err *err)
-{
-    const struct operation *operation = &server_operations[request->op];
-    if (!caller->hello_done && !(operation->flags & OP_BEFORE_HELLO))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the first request on a connection must be Hello");
-    if (caller->client.via && !(operation->flags & OP_VIA_GATEWAY))
-        return err_set(err, MCOMP_PERMISSION_DENIED, RIGHTS_NOT_VIA_GATEWAY_TEXT);
-    enum mcomp_status code = operation->check(node, request, err);
-    return code == MCOMP_OK && caller->rights && !is_checked_by_name(caller, operation) ? op_check_rights(node, caller->rights, request, err) : code;
-}
-
 #endif

@@ -6,17 +6,14 @@
 
 #include "base/hot_path.h"
 #include "base/le.h"
-#include "server/names/name_rights.h"
-#include "server/journal/writer.h"
-#include "server/names/directory_guard.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
+#include "server/structures/fast_path.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 #include "storage/segment/stripe_stamp.h"
 #include "storage/segment/txn/fast_step.h"
 
-#define NO_SESSION UINT32_MAX
 #define ENTRY_PREFIX_BYTES 16u /* The part of an entry before its version. */
 #define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
 
@@ -49,13 +46,11 @@ struct key_location {
 };
 
 struct batch {
-    const struct executor *executor;
-    const struct caller *caller;
+    struct admission admission;
+    struct session_lock session;
     struct segment *segment;
     struct segment_mapping mapping;
     struct dict_read_bitmap *reads; /* The node's read bitmaps, or NULL if no request is for a cache. */
-    uint32_t session;               /* The session that this thread has locked, or NO_SESSION. */
-    uint32_t session_changes;       /* Value of `changes` when `session` was locked. */
     uint32_t gets, changes;         /* Number of requests executed. */
     uint32_t target_count;
     uint64_t read_bytes, written_bytes;
@@ -67,11 +62,10 @@ struct batch {
 /** Reads a region's header into *target. Returns false if it is invalid or being changed, or if its layout is unusual. */
 static bool load_header(const struct batch *batch, struct batch_target *target, uint8_t header[DICT_HEADER_BYTES])
 {
-    const struct node *node = batch->executor->node;
+    const struct node *node = batch->admission.executor->node;
     const struct structure_ref structure = {target->offset, target->part.length, target->part.id, target->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN};
     struct err err;
-    if (structure.offset >= node->size || structure.length > node->size - structure.offset || structure.length < DICT_CLOCK_END ||
-        node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
+    if (!fast_path_is_valid_region(node, &structure))
         return false;
     /* A stamp covers one stripe, so neither the header nor a word of the table nor a block may span two. */
     if (structure.offset % STRIPE_BYTES + DICT_CLOCK_END > STRIPE_BYTES || structure.offset % DICT_WORD_BYTES != 0 ||
@@ -88,21 +82,16 @@ _Static_assert(DICT_BLOCK_BYTES == STRIPE_BYTES, "a block is one stripe");
 /** Adds a region to the batch, and loads its header and the client's rights. */
 static struct batch_target *add_target(struct batch *batch, const struct wire_part *part, bool is_log)
 {
-    const struct node *node = batch->executor->node;
-    const struct rights *rights = batch->caller->rights;
+    const struct node *node = batch->admission.executor->node;
     struct batch_target *target = &batch->targets[batch->target_count++];
-    uint64_t from = part->address, to = from + part->length;
     uint8_t header[DICT_HEADER_BYTES];
-    *target = (struct batch_target){.part = *part, .is_log = is_log, .offset = from - node->base};
-    if (!load_header(batch, target, header) || (rights && directory_guard_is_near(node, to) && directory_guard_applies(node, batch->caller)))
+    *target = (struct batch_target){.part = *part, .is_log = is_log, .offset = part->address - node->base};
+    if (!load_header(batch, target, header) || !admission_allows(&batch->admission, ACCESS_READ_STRUCTURE, part->address, part->length))
         return target;
     if (target->dict.cache)
         batch->reads = node->cache_reads;
-    const struct name_access access = batch->caller->has_patterns ? name_rights_get_access(node, batch->caller, from) : (struct name_access){0};
-    target->may_read = !rights || name_access_covers(&access, false, from, to) || rights_cover_range(rights, false, from, to);
-    if (!target->may_read)
-        return target;
-    target->may_write = !rights || name_access_covers(&access, true, from, to) || rights_cover_range(rights, true, from, to);
+    target->may_read = true;
+    target->may_write = admission_allows(&batch->admission, ACCESS_CHANGE_STRUCTURE, part->address, part->length);
     bool is_longest = structure_table_register(node->structures, target->dict.id, target->offset, part->length);
     target->may_write &= !dict_is_sealed(header);
     target->may_write &= is_longest || !is_log; /* If the log has grown, the general path reports that. */
@@ -334,33 +323,6 @@ static bool execute_append(const struct batch *batch, const struct fast_step *st
     return true;
 }
 
-static void unlock_session(struct batch *batch)
-{
-    if (batch->session == NO_SESSION)
-        return;
-    if (batch->changes > batch->session_changes)
-        txn_sessions_touch(batch->executor->node->sessions, batch->session, batch->caller->connection, true);
-    segment_session_unlock(batch->segment, batch->session);
-    batch->session = NO_SESSION;
-}
-
-/** Locks a session in place of the current one. It stays locked for the following requests, which mostly use its other lanes. Returns false if it is busy,
- *  or if the client may not start transactions in it. */
-static __attribute__((noinline)) bool switch_session(struct batch *batch, uint32_t session)
-{
-    const struct txn_sessions *sessions = batch->executor->node->sessions;
-    unlock_session(batch);
-    if (!txn_sessions_has_session(sessions, session) || !segment_session_lock_try(batch->segment, session))
-        return false;
-    if (!txn_sessions_accepts_new(sessions, session, batch->caller->owner)) {
-        segment_session_unlock(batch->segment, session);
-        return false;
-    }
-    batch->session = session;
-    batch->session_changes = batch->changes;
-    return true;
-}
-
 static bool execute_change(struct batch *batch, const struct request *request, const struct wire_key_request *key, const struct key_location *location,
                            uint8_t **out)
 {
@@ -369,15 +331,15 @@ static bool execute_change(struct batch *batch, const struct request *request, c
     struct fast_step step;
     if (!read_clock(batch, target) || (key->expire_ms != 0 && target->time.is_stale))
         return false;
-    bool has_session = batch->session != NO_SESSION && batch->session == key->lane.session;
-    if (!(has_session || switch_session(batch, key->lane.session)) || !fast_step_is_new(batch->segment, &key->lane) ||
-        !fast_step_begin(&step, batch->segment, batch->executor->writer, location->block_offset))
+    if (!fast_path_lock_session(&batch->session, &batch->admission, key->lane.session) || !fast_step_is_new(batch->segment, &key->lane) ||
+        !fast_step_begin(&step, batch->segment, batch->admission.executor->writer, location->block_offset))
         return false;
     bool is_done = is_location_current(location) &&
                    (target->is_log ? execute_append(batch, &step, key, location, record) : execute_put_or_add(batch, &step, key, location, record));
     fast_step_end(&step);
     if (!is_done)
         return false;
+    batch->session.has_commits = true;
     batch->changes++;
     batch->written_bytes += key->kind == WIRE_STEP_PUT ? key->key_bytes + key->value_bytes : key->value_bytes;
     *out = wire_put_step_response(*out, request->body, key->id_bytes, record);
@@ -397,7 +359,7 @@ static unsigned execute_requests(struct batch *batch, const struct request *requ
                                              : !execute_change(batch, &requests[done], &keys[done], &locations[done], &out))
             break;
     }
-    unlock_session(batch);
+    fast_path_unlock_session(&batch->session, &batch->admission);
     reply->at = out;
     return done;
 }
@@ -405,17 +367,14 @@ static unsigned execute_requests(struct batch *batch, const struct request *requ
 /** Updates the same statistics as execute(). */
 static void update_stats(const struct batch *batch)
 {
-    const struct executor *executor = batch->executor;
-    struct traffic *traffic = batch->caller->traffic;
+    const struct executor *executor = batch->admission.executor;
+    struct traffic *traffic = batch->admission.caller->traffic;
     if (batch->gets > 0) {
         stats_count_many(executor->stats, WIRE_OP_DICT_GET, batch->gets, 0);
         traffic_count(traffic, TRAFFIC_READS, batch->gets, batch->read_bytes);
     }
-    if (batch->changes > 0) {
-        stats_count_many(executor->stats, WIRE_OP_EXECUTE_STEPS, batch->changes, batch->written_bytes);
-        traffic_count(traffic, TRAFFIC_WRITES, batch->changes, batch->written_bytes);
-        txn_sessions_count_committed(executor->node->sessions, executor->writer, batch->changes);
-    }
+    if (batch->changes > 0)
+        fast_path_count_steps(&batch->admission, batch->changes, batch->written_bytes);
 }
 
 /** Returns the journal position of the last change to the headers, slots and blocks that `count` gets have read. Call it after the gets. */
@@ -435,18 +394,16 @@ HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const 
     const struct node *node = executor->node;
     struct batch_target targets[DICT_FAST_PATH_MAX];
     struct key_location locations[DICT_FAST_PATH_MAX];
-    struct batch batch = {.executor = executor, .caller = reply->caller, .segment = node->segment, .mapping = segment_get_mapping(node->segment),
-                          .session = NO_SESSION, .targets = targets};
-    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
-    if (!ticket)
+    struct batch batch = {.segment = node->segment, .mapping = segment_get_mapping(node->segment), .targets = targets};
+    if (!admission_enter_fast(&batch.admission, executor, reply->caller))
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
     count = locate_keys(&batch, requests, keys, count, locations);
-    if (node->oplog || journal_writer_refuses_changes(node->journal)) /* Only execute() logs and rejects requests, but prefetching helps it too. */
+    if (node->oplog) /* Only execute() logs requests, but prefetching helps it too. */
         count = 0;
     unsigned done = execute_requests(&batch, requests, keys, locations, count, reply);
     reply->position = node->journal && batch.changes == 0 ? journal_position(node->segment, locations, done) : UINT64_MAX;
-    restore_gate_leave(node->gate, executor->writer, ticket);
+    admission_leave(&batch.admission);
     update_stats(&batch);
     return done;
 }

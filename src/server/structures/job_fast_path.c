@@ -7,17 +7,14 @@
 
 #include "base/le.h"
 #include "base/varint.h"
-#include "server/journal/writer.h"
-#include "server/names/directory_guard.h"
-#include "server/names/name_rights.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/dict_message.h"
+#include "server/structures/fast_path.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 #include "storage/segment/txn/fast_step.h"
 #include "storage/segment/txn/multi_stripe_step.h"
 
-#define NO_SESSION UINT32_MAX
 #define ANSWER_BYTES_MAX (STEP_RESULT_BYTES + DICT_VALUE_BYTES_MAX)
 
 /* Each put advances the queue's clock by at least 1 µs. Puts that are faster than that must not let it run ahead for long, which would shorten leases. */
@@ -30,13 +27,11 @@ _Static_assert(WIRE_KEY_RECORD_BYTES == STEP_RESULT_BYTES, "a repeated request m
 _Static_assert(ANSWER_BYTES_MAX + DICT_ENTRY_HEADER_BYTES + JOB_STORED_OVERHEAD_BYTES <= MULTI_STRIPE_BYTES_MAX, "a step stores a value or returns one");
 
 struct job_batch {
-    const struct executor *executor;
-    const struct caller *caller;
+    struct admission admission;
+    struct session_lock session;
     const struct wire_part *part;
     struct structure_ref structure;
     uint64_t payload;                  /* Bytes that count as written by the client. */
-    uint32_t session;                  /* The session that this thread has locked, or NO_SESSION. */
-    bool is_session_used;              /* A step was committed since it was locked. */
     bool has_header;                   /* The fields below are valid. */
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
@@ -44,24 +39,6 @@ struct job_batch {
 };
 
 /* ---- the queue ---- */
-
-/** Returns true if the batch's region is on this node, and the client may read and write it. */
-static bool may_change_queue(const struct job_batch *batch)
-{
-    const struct node *node = batch->executor->node;
-    const struct rights *rights = batch->caller->rights;
-    uint64_t from = batch->part->address, to = from + batch->part->length;
-    if (batch->structure.offset >= node->size || batch->part->length > node->size - batch->structure.offset || batch->part->length < DICT_CLOCK_END ||
-        node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
-        return false;
-    if (!rights)
-        return true;
-    if (directory_guard_is_near(node, to) && directory_guard_applies(node, batch->caller))
-        return false;
-    const struct name_access access = batch->caller->has_patterns ? name_rights_get_access(node, batch->caller, from) : (struct name_access){0};
-    return (name_access_covers(&access, false, from, to) || rights_cover_range(rights, false, from, to)) &&
-           (name_access_covers(&access, true, from, to) || rights_cover_range(rights, true, from, to));
-}
 
 /** Parses the locked header and reads the clock. */
 static __attribute__((noinline)) bool load_header(struct job_batch *batch, const uint8_t *region)
@@ -74,10 +51,10 @@ static __attribute__((noinline)) bool load_header(struct job_batch *batch, const
     memcpy(batch->header, region, sizeof batch->header);
     memcpy(&clock, region + DICT_CLOCK_AT, sizeof clock);
     uint64_t queue_time_us = clock.queue_time_us;
-    clock.queue_time_us = 0; /* The steps apply this lower bound themselves. */
+    clock.queue_time_us = 0; /* load_view() applies this lower bound for each step. */
     const struct structure_time time = structure_time_of(&clock);
     batch->now_us = time.now_us;
-    batch->started_us = job_queue_started_us(batch->executor->node, &time);
+    batch->started_us = job_queue_started_us(batch->admission.executor->node, &time);
     batch->has_header = !time.is_stale && queue_time_us <= time.now_us + CLOCK_LEAD_US_MAX;
     return batch->has_header;
 }
@@ -114,8 +91,9 @@ static bool load_view(struct job_batch *batch, struct multi_stripe_step *locks, 
     const uint8_t *region = multi_stripe_lock(locks, offset, DICT_CLOCK_END);
     if (!region || !((batch->has_header && memcmp(region, batch->header, sizeof batch->header) == 0) || load_header(batch, region)))
         return false;
-    *view = (struct jobs_step_input){.dict = &batch->dict, .now_us = batch->now_us, .started_us = batch->started_us};
+    *view = (struct jobs_step_input){.dict = &batch->dict, .started_us = batch->started_us};
     memcpy(&view->head, region + JOBS_HEADER_AT, sizeof view->head);
+    view->now_us = jobs_now_us(&view->head, batch->now_us);
     if (step->kind == JOB_TAKE ? !find_earliest_block(batch, locks, &view->head, block)
                                : !find_job_block(batch, locks, step->kind == JOB_PUT ? view->head.last + 1 : step->number, &view->hash, block))
         return false;
@@ -154,7 +132,7 @@ static bool commit_step(struct job_batch *batch, struct multi_stripe_step *locks
     uint32_t block = 0;
     if (!load_view(batch, locks, step, &view, &block))
         return false;
-    struct job_block_cache *cache = job_queue_load_cache(batch->executor->node, &batch->structure, block, &view);
+    struct job_block_cache *cache = job_queue_load_cache(batch->admission.executor->node, &batch->structure, block, &view);
     if (jobs_eval_step(&view, step, &change) != DICT_DONE || change.released.id || (step->kind == JOB_TAKE && dict_value_is_long(&change.job.value)))
         return false;
     uint32_t answer_bytes = encode_answer(step, &change.job, answer);
@@ -165,31 +143,6 @@ static bool commit_step(struct job_batch *batch, struct multi_stripe_step *locks
 }
 
 /* ---- requests ---- */
-
-static void unlock_session(struct job_batch *batch)
-{
-    const struct node *node = batch->executor->node;
-    if (batch->session == NO_SESSION)
-        return;
-    if (batch->is_session_used)
-        txn_sessions_touch(node->sessions, batch->session, batch->caller->connection, true);
-    segment_session_unlock(node->segment, batch->session);
-    batch->session = NO_SESSION;
-}
-
-/** Locks the session, which then stays locked for the requests in its other lanes. Returns false if it is busy, or if the client may not use it. */
-static bool lock_session(struct job_batch *batch, uint32_t session)
-{
-    const struct node *node = batch->executor->node;
-    if (session == batch->session && session != NO_SESSION)
-        return true;
-    unlock_session(batch);
-    if (!txn_sessions_has_session(node->sessions, session) || !segment_session_lock_try(node->segment, session))
-        return false;
-    batch->session = session;
-    batch->is_session_used = false;
-    return txn_sessions_accepts_new(node->sessions, session, batch->caller->owner);
-}
 
 /** Converts a request's step. Returns false unless it is valid, is on the batch's queue, and may run now. */
 static bool parse_step(const struct job_batch *batch, const struct wire_job_request *job, struct job_step *step)
@@ -206,7 +159,7 @@ static bool parse_step(const struct job_batch *batch, const struct wire_job_requ
     if (is_lease ? step->after_ms < JOBS_LEASE_MS_MIN || step->after_ms > JOBS_LEASE_MS_MAX : step->after_ms > DICT_EXPIRE_MS_MAX)
         return false;
     return job->wait_ms == 0 || (step->kind == JOB_TAKE && job->wait_ms <= WAIT_MS_MAX &&
-                                 !waiting_has_job_waiters(batch->executor->node->waiting, job_queue_header_offset(&batch->structure)));
+                                 !waiting_has_job_waiters(batch->admission.executor->node->waiting, job_queue_header_offset(&batch->structure)));
 }
 
 static uint8_t *put_response(uint8_t *out, const struct request *request, const struct wire_job_request *job, const uint8_t answer[ANSWER_BYTES_MAX])
@@ -221,20 +174,21 @@ static uint8_t *put_response(uint8_t *out, const struct request *request, const 
 
 static bool execute_request(struct job_batch *batch, const struct request *request, const struct wire_job_request *job, struct reply *reply)
 {
-    struct segment *segment = batch->executor->node->segment;
+    struct segment *segment = batch->admission.executor->node->segment;
     const struct lane_id *id = &job->common.lane;
     uint8_t answer[ANSWER_BYTES_MAX];
     struct multi_stripe_step locks;
     struct job_step step;
-    if ((size_t)(reply->limit - reply->at) < REPLY_SMALL_BYTES + ANSWER_BYTES_MAX || !parse_step(batch, job, &step) || !lock_session(batch, id->session) ||
-        !fast_step_is_new(segment, id) || !multi_stripe_begin(&locks, segment, batch->executor->writer))
+    if ((size_t)(reply->limit - reply->at) < REPLY_SMALL_BYTES + ANSWER_BYTES_MAX || !parse_step(batch, job, &step) ||
+        !fast_path_lock_session(&batch->session, &batch->admission, id->session) || !fast_step_is_new(segment, id) ||
+        !multi_stripe_begin(&locks, segment, batch->admission.executor->writer))
         return false;
     bool is_committed = commit_step(batch, &locks, &step, id, answer);
     multi_stripe_end(&locks);
     if (!is_committed)
         return false;
     reply->at = put_response(reply->at, request, job, answer);
-    batch->is_session_used = true;
+    batch->session.has_commits = true;
     batch->payload += step.kind == JOB_PUT ? step.value.bytes : sizeof(uint64_t); /* as in steps_payload_size() */
     return true;
 }
@@ -243,17 +197,15 @@ static bool execute_request(struct job_batch *batch, const struct request *reque
 static unsigned execute_requests(struct job_batch *batch, const struct request *requests, const struct wire_job_request *jobs, unsigned count,
                                  struct reply *reply)
 {
-    const struct executor *executor = batch->executor;
+    const struct executor *executor = batch->admission.executor;
     unsigned done = 0;
     while (done < count && requests[done].has_job && execute_request(batch, &requests[done], &jobs[done], reply))
         done++;
-    unlock_session(batch);
+    fast_path_unlock_session(&batch->session, &batch->admission);
     if (done == 0)
         return 0;
     (void)structure_table_register(executor->node->structures, batch->dict.id, batch->structure.offset, batch->structure.length);
-    stats_count_many(executor->stats, WIRE_OP_EXECUTE_STEPS, done, batch->payload);
-    traffic_count(batch->caller->traffic, TRAFFIC_WRITES, done, batch->payload);
-    txn_sessions_count_committed(executor->node->sessions, executor->writer, done);
+    fast_path_count_steps(&batch->admission, done, batch->payload);
     return done;
 }
 
@@ -262,14 +214,13 @@ unsigned job_fast_path_execute(const struct executor *executor, const struct req
 {
     const struct node *node = executor->node;
     const struct wire_part *part = &jobs->common.part;
-    struct job_batch batch = {.executor = executor, .caller = reply->caller, .part = part, .session = NO_SESSION,
-                              .structure = {part->address - node->base, part->length, part->id, DICTIONARY_QUEUE}};
-    if (node->oplog || journal_writer_refuses_changes(node->journal)) /* Only execute() logs and rejects requests. */
+    struct job_batch batch = {.part = part, .structure = {part->address - node->base, part->length, part->id, DICTIONARY_QUEUE}};
+    if (node->oplog) /* Only execute() logs requests. */
         return 0;
-    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
-    if (!ticket)
+    if (!fast_path_is_valid_region(node, &batch.structure) || !admission_enter_fast(&batch.admission, executor, reply->caller))
         return 0;
-    unsigned done = may_change_queue(&batch) ? execute_requests(&batch, requests, jobs, count, reply) : 0;
-    restore_gate_leave(node->gate, executor->writer, ticket);
+    bool is_allowed = admission_allows(&batch.admission, ACCESS_CHANGE_STRUCTURE, part->address, part->length);
+    unsigned done = is_allowed ? execute_requests(&batch, requests, jobs, count, reply) : 0;
+    admission_leave(&batch.admission);
     return done;
 }

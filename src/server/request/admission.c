@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/request/admission.h"
+
+#include "core/regions/format.h"
+#include "server/names/name_check.h"
+
+static bool deny(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict,
+                 enum mcomp_status status, const char *text)
+{
+    verdict->result = reply_fail(verdict->executor.node, request, reply, status, text);
+    return false;
+}
+
+/** Defers a request whose guard could not read the directory. Returns false if the conflict is already over. */
+static bool try_defer(struct reply *reply, struct admission_verdict *verdict, enum segment_outcome outcome)
+{
+    verdict->result = reply_defer(reply, outcome);
+    return verdict->result != EXECUTED_WAIT ||
+           segment_last_conflict(verdict->executor.node->segment, &reply->wait.location, &reply->wait.writes);
+}
+
+static bool check_names(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    switch (name_check_request(&verdict->executor, request, reply, &verdict->refusal)) {
+    case NAME_ALLOWED:
+        return true;
+    case NAME_REFUSED_IF_NEW:
+        verdict->executor.refusal = &verdict->refusal;
+        return true;
+    case NAME_MUST_WAIT:
+        verdict->result = EXECUTED_WAIT;
+        return false;
+    default:
+        return deny(request, reply, verdict, verdict->refusal.code, verdict->refusal.text);
+    }
+}
+
+static bool check_directory(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    for (;;) {
+        enum segment_outcome outcome =
+            directory_guard_check(&verdict->executor, reply->caller, request, &verdict->view, &verdict->refusal);
+        if (outcome == SEGMENT_DONE)
+            break;
+        if (outcome == SEGMENT_UNDONE)
+            return deny(request, reply, verdict, verdict->refusal.code, verdict->refusal.text);
+        if (try_defer(reply, verdict, outcome))
+            return false;
+    }
+    if (verdict->view.is_needed)
+        verdict->executor.filter = &verdict->view.filter;
+    return true;
+}
+
+static bool check_legacy(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    for (;;) {
+        enum segment_outcome outcome = legacy_guard_check(&verdict->executor, request);
+        if (outcome == SEGMENT_DONE)
+            return true;
+        if (outcome == SEGMENT_UNDONE)
+            return deny(request, reply, verdict, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
+        if (try_defer(reply, verdict, outcome))
+            return false;
+    }
+}
+
+bool admission_check(const struct admission *admission, const struct wire_request *request, struct reply *reply,
+                     struct admission_verdict *verdict)
+{
+    verdict->executor = *admission->executor;
+    /* admission_validate() has checked all other rights. */
+    if (admission_is_by_name(reply->caller, &server_operations[request->op]) && !check_names(request, reply, verdict))
+        return false;
+    if (admission->rules & RULE_DIRECTORY && !verdict->executor.refusal && !check_directory(request, reply, verdict))
+        return false;
+    return !(admission->rules & RULE_LEGACY) || check_legacy(request, reply, verdict);
+}
