@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapclient/exchange.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -12,13 +11,10 @@
 
 #include "base/clock.h"
 #include "core/snapshot/advice.h"
-#include "net/link/connector.h"
 #include "net/tls/files.h"
 #include "net/wire/wire.h"
 
 #define ADDRESSES_MAX 8u
-#define ROOM_FIRST 4096u
-#define NS_PER_MS UINT64_C(1000000)
 #define CHANGING_NS UINT64_C(4000000000) /* for a node to have one of its two processes serve it again */
 #define PAUSE_MS 50 /* between two looks at them */
 
@@ -47,25 +43,9 @@ bool exchange_pause(const struct exchange_proxy *proxy, int pause_ms)
     return poll(&cancel, 1, pause_ms) <= 0;
 }
 
-/** Wait until the socket is ready for events. Errors: DEADLINE_EXCEEDED; CANCELLED. */
-static enum mcomp_status wait_for(const struct exchange *exchange, short events, uint64_t deadline_ns, struct err *err)
+static struct blocking_limit limit_of(const struct exchange *exchange, uint64_t deadline_ns)
 {
-    struct pollfd fds[] = {{.fd = exchange->channel.fd, .events = events}, poll_for_cancel(exchange->proxy)};
-    for (;;) {
-        int wait_ms = -1;
-        if (deadline_ns != EXCHANGE_NO_DEADLINE) {
-            uint64_t now_ns = clock_mono_ns();
-            uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns + NS_PER_MS - 1) / NS_PER_MS : 0;
-            wait_ms = left_ms > INT32_MAX ? INT32_MAX : (int)left_ms;
-        }
-        int ready = poll(fds, 2, wait_ms);
-        if (ready > 0)
-            return fds[1].revents ? err_set(err, MCOMP_CANCELLED, "cancelled") : MCOMP_OK;
-        if (ready == 0 && wait_ms < INT32_MAX)
-            return err_set(err, MCOMP_DEADLINE_EXCEEDED, "no response within the time-out");
-        if (ready < 0 && errno != EINTR)
-            return err_sys(err, errno, "cannot wait for the connection");
-    }
+    return (struct blocking_limit){deadline_ns, poll_for_cancel(exchange->proxy).fd};
 }
 
 /* ---- connecting ---- */
@@ -76,11 +56,8 @@ static enum mcomp_status connect_to(struct exchange *exchange, const struct sock
 {
     struct channel *channel = &exchange->channel;
     enum mcomp_status status = connector_start(channel, address, length, err);
-    for (enum channel_step step = CHANNEL_WANTS_WRITE; status == MCOMP_OK && step != CHANNEL_READY;) {
-        status = wait_for(exchange, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline_ns, err);
-        if (status == MCOMP_OK && (step = connector_step(channel, context, exchange->node, err)) == CHANNEL_FAILED)
-            status = err->code;
-    }
+    if (status == MCOMP_OK)
+        status = blocking_finish_connect(channel, context, exchange->node, limit_of(exchange, deadline_ns), err);
     if (status != MCOMP_OK)
         channel_close(channel);
     return status;
@@ -97,7 +74,7 @@ static enum mcomp_status impersonate(struct exchange *exchange, uint64_t deadlin
     if (status == MCOMP_OK)
         return MCOMP_OK;
     channel_close(&exchange->channel);
-    exchange->filled = 0;
+    exchange->input.used = 0;
     if (status == MCOMP_UNIMPLEMENTED)
         err_set(err, status, "the snapshot process of node %" PRIu32 " runs an older version: upgrade the servers first", exchange->node);
     return status;
@@ -137,7 +114,7 @@ static enum mcomp_status open_acting(struct exchange *exchange, struct tls_conte
     if (status == MCOMP_OK || status == MCOMP_PERMISSION_DENIED) /* who may only fetch files may take them from any */
         return MCOMP_OK;
     channel_close(&exchange->channel);
-    exchange->filled = 0;
+    exchange->input.used = 0;
     return status;
 }
 
@@ -204,62 +181,18 @@ void exchange_close(struct exchange *exchange)
 {
     if (exchange->config)
         channel_close(&exchange->channel);
-    free(exchange->in);
+    free(exchange->input.bytes);
     *exchange = (struct exchange){.channel.fd = -1};
 }
 
 /* ---- a request and its answer ---- */
 
-static enum mcomp_status broken(const struct exchange *exchange, struct err *err)
-{
-    channel_describe_error(&exchange->channel, errno, "the connection broke", err);
-    return err->code = err->code == MCOMP_UNAUTHENTICATED ? err->code : MCOMP_UNAVAILABLE;
-}
-
-static enum mcomp_status send_all(struct exchange *exchange, const uint8_t *bytes, size_t length, uint64_t deadline_ns, struct err *err)
-{
-    while (length > 0) {
-        const struct iovec part = {(void *)bytes, length};
-        ssize_t n = channel_send(&exchange->channel, &part, 1);
-        if (n > 0) {
-            bytes += n;
-            length -= (size_t)n;
-        } else if (errno == EAGAIN) {
-            enum mcomp_status status = wait_for(exchange, POLLOUT, deadline_ns, err);
-            if (status != MCOMP_OK)
-                return status;
-        } else {
-            return broken(exchange, err);
-        }
-    }
-    return MCOMP_OK;
-}
-
 enum mcomp_status exchange_send(struct exchange *exchange, exchange_request *request, uint64_t deadline_ns, struct err *err)
 {
     request->id = ++exchange->id;
     request->grid = (char *)exchange->config->grid;
-    size_t bytes = wire_message_frame_bytes(&request->base);
-    uint8_t *frame = malloc(bytes);
-    if (!frame)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    (void)wire_put_message(frame, &request->base);
-    enum mcomp_status status = send_all(exchange, frame, bytes, deadline_ns, err);
-    free(frame);
+    enum mcomp_status status = blocking_send(&exchange->channel, &request->base, limit_of(exchange, deadline_ns), err);
     return status == MCOMP_OK ? MCOMP_OK : wrap(exchange, err);
-}
-
-/** Room for `bytes` in all. */
-static enum mcomp_status make_room(struct exchange *exchange, size_t bytes, struct err *err)
-{
-    if (bytes <= exchange->room)
-        return MCOMP_OK;
-    uint8_t *in = realloc(exchange->in, bytes);
-    if (!in)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    exchange->in = in;
-    exchange->room = bytes;
-    return MCOMP_OK;
 }
 
 static void correct_advice(exchange_response *response)
@@ -271,44 +204,17 @@ static void correct_advice(exchange_response *response)
     snapshot_correct_advice(response->round_status->copy_problem);
 }
 
-/** Read until the frame at the beginning of `in` is whole. */
-static enum mcomp_status receive_frame(struct exchange *exchange, uint64_t deadline_ns, size_t *header, uint64_t *body, struct err *err)
-{
-    for (;;) {
-        enum wire_frame frame = wire_frame_peek(exchange->in, exchange->filled, EXCHANGE_ANSWER_BYTES_MAX, header, body);
-        if (frame == WIRE_FRAME_WHOLE)
-            return MCOMP_OK;
-        if (frame == WIRE_FRAME_BAD)
-            return err_set(err, MCOMP_DATA_LOSS, "another program is listening there: check snapshot_address");
-        enum mcomp_status status = make_room(exchange, *body > 0 ? *header + (size_t)*body : ROOM_FIRST, err);
-        if (status != MCOMP_OK)
-            return status;
-        ssize_t n = channel_recv(&exchange->channel, exchange->in + exchange->filled, exchange->room - exchange->filled);
-        if (n > 0)
-            exchange->filled += (size_t)n;
-        else if (n == 0)
-            return err_set(err, MCOMP_UNAVAILABLE, "the process closed the connection");
-        else if (errno == EAGAIN)
-            status = wait_for(exchange, POLLIN, deadline_ns, err);
-        else
-            status = broken(exchange, err);
-        if (status != MCOMP_OK)
-            return status;
-    }
-}
-
 enum mcomp_status exchange_receive(struct exchange *exchange, uint64_t deadline_ns, exchange_response **response, struct err *err)
 {
-    size_t header = 0;
-    uint64_t body = 0;
-    *response = NULL;
     for (;;) {
-        enum mcomp_status status = receive_frame(exchange, deadline_ns, &header, &body, err);
+        ProtobufCMessage *message;
+        enum mcomp_status status = blocking_receive(&exchange->channel, &exchange->input, &mcomp__snapshot__v1__response__descriptor,
+                                                    EXCHANGE_ANSWER_BYTES_MAX, limit_of(exchange, deadline_ns), &message, err);
+        *response = (exchange_response *)message;
+        if (status == MCOMP_DATA_LOSS)
+            err_append(err, ": check snapshot_address");
         if (status != MCOMP_OK)
             return wrap(exchange, err);
-        *response = mcomp__snapshot__v1__response__unpack(NULL, (size_t)body, exchange->in + header);
-        exchange->filled -= header + (size_t)body;
-        memmove(exchange->in, exchange->in + header + body, exchange->filled);
         if (!*response) {
             (void)err_set(err, MCOMP_DATA_LOSS, "malformed response");
             return wrap(exchange, err);

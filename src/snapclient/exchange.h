@@ -9,7 +9,7 @@
 
 #include "base/err.h"
 #include "config/config.h"
-#include "net/tls/channel.h"
+#include "net/link/blocking.h"
 #include "snapshot.pb-c.h"
 
 #define EXCHANGE_ANSWER_BYTES_MAX (8u << 20) /* a list of 4096 files takes half of it */
@@ -42,8 +42,7 @@ struct exchange {
     bool second;            /* it is to the snapshot process beside the node's second server */
     struct channel channel; /* owned */
     uint64_t id;          /* of the last request */
-    uint8_t *in;          /* owned; what has arrived */
-    size_t filled, room;
+    struct blocking_input input;
 };
 
 /** Connect to a node's snapshot process until deadline_ns (monotonic).

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/join/call.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -9,50 +8,35 @@
 
 #include "base/clock.h"
 #include "base/text.h"
-#include "net/link/connector.h"
+#include "net/link/blocking.h"
 #include "net/link/lookup.h"
-#include "net/link/outgoing.h"
 #include "net/wire/wire.h"
 
 #define CONNECT_TIMEOUT_MS 2000u   /* short, so that a machine that is off delays little */
 #define RESPONSE_TIMEOUT_MS 10000u /* long enough for a busy machine */
 #define REQUEST_ID 1u
-#define RESPONSE_BYTES 2048u
+#define RESPONSE_BYTES_MAX 1024u
 
-/** When to give up waiting for a socket. */
-struct deadline {
-    uint64_t at_ns; /* monotonic */
-    int stop_fd;
-};
-
-static struct deadline deadline_after(uint32_t ms, int stop_fd)
+static struct blocking_limit deadline_after(uint32_t ms, int stop_fd)
 {
-    return (struct deadline){clock_mono_ns() + ms * UINT64_C(1000000), stop_fd};
+    return (struct blocking_limit){clock_mono_ns() + ms * UINT64_C(1000000), stop_fd};
 }
 
-static enum mcomp_status wait_for(const struct channel *channel, short events, struct deadline deadline, struct err *err)
+/** Reports a timeout or a stop as UNAVAILABLE. Returns any other status unchanged. */
+static enum mcomp_status explain_timeout(enum mcomp_status code, struct err *err)
 {
-    struct pollfd fds[] = {{.fd = channel->fd, .events = events}, {.fd = deadline.stop_fd, .events = POLLIN}};
-    int ready;
-    do {
-        uint64_t now_ns = clock_mono_ns();
-        ready = poll(fds, 2, now_ns < deadline.at_ns ? (int)((deadline.at_ns - now_ns) / 1000000u) : 0);
-    } while (ready < 0 && errno == EINTR);
-    return ready > 0 && !fds[1].revents ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "it does not respond");
+    return code == MCOMP_DEADLINE_EXCEEDED || code == MCOMP_CANCELLED ? err_set(err, MCOMP_UNAVAILABLE, "it does not respond") : code;
 }
 
 static enum mcomp_status finish_connect(struct channel *channel, uint32_t node, int stop_fd, struct err *err)
 {
-    struct deadline deadline = deadline_after(CONNECT_TIMEOUT_MS, stop_fd), handshake = deadline_after(RESPONSE_TIMEOUT_MS, stop_fd);
-    enum channel_step step = CHANNEL_WANTS_WRITE;
-    while (step != CHANNEL_READY && step != CHANNEL_FAILED && wait_for(channel, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline, err) == MCOMP_OK) {
-        step = connector_step(channel, tls_context_get_default(), node, err);
-        deadline = handshake;
-    }
-    if (step == CHANNEL_READY)
-        return MCOMP_OK;
-    channel_close(channel);
-    return err->code;
+    const struct blocking_limit handshake = deadline_after(RESPONSE_TIMEOUT_MS, stop_fd);
+    enum mcomp_status code = blocking_wait(channel, POLLOUT, deadline_after(CONNECT_TIMEOUT_MS, stop_fd), err);
+    if (code == MCOMP_OK)
+        code = blocking_finish_connect(channel, tls_context_get_default(), node, handshake, err);
+    if (code != MCOMP_OK)
+        channel_close(channel);
+    return explain_timeout(code, err);
 }
 
 enum mcomp_status join_connect(struct channel *channel, const struct config_endpoint *endpoint, uint32_t node, int stop_fd, struct err *err)
@@ -70,51 +54,30 @@ enum mcomp_status join_connect(struct channel *channel, const struct config_endp
     return code;
 }
 
-static enum mcomp_status report_lost(struct err *err)
+/** Like explain_timeout(), and also reports each lost connection as UNAVAILABLE. */
+static enum mcomp_status explain_io_error(enum mcomp_status code, struct err *err)
 {
-    return err_set(err, MCOMP_UNAVAILABLE, "it closed the connection");
+    if (code == MCOMP_UNAVAILABLE || code == MCOMP_UNAUTHENTICATED)
+        return err_set(err, MCOMP_UNAVAILABLE, "it closed the connection");
+    return explain_timeout(code, err);
 }
 
 enum mcomp_status join_send(struct channel *channel, const ProtobufCMessage *message, int stop_fd, struct err *err)
 {
-    const struct deadline deadline = deadline_after(RESPONSE_TIMEOUT_MS, stop_fd);
-    struct outgoing *out = outgoing_message(message);
-    if (!out)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    struct iovec rest = out->part[0];
-    enum mcomp_status code = MCOMP_OK;
-    while (code == MCOMP_OK && rest.iov_len > 0) {
-        ssize_t sent = channel_send(channel, &rest, 1);
-        if (sent < 0)
-            code = errno == EAGAIN ? wait_for(channel, POLLOUT, deadline, err) : report_lost(err);
-        else
-            rest = (struct iovec){(uint8_t *)rest.iov_base + sent, rest.iov_len - (size_t)sent};
-    }
-    free(out);
-    return code;
+    return explain_io_error(blocking_send(channel, message, deadline_after(RESPONSE_TIMEOUT_MS, stop_fd), err), err);
 }
 
 /** Receives one response. The caller frees it. */
-static enum mcomp_status receive(struct channel *channel, struct deadline deadline, Mcomp__Copies__V1__Response **response, struct err *err)
+static enum mcomp_status receive(struct channel *channel, struct blocking_limit limit, Mcomp__Copies__V1__Response **response, struct err *err)
 {
-    uint8_t frame[RESPONSE_BYTES];
-    size_t used = 0, header;
-    uint64_t body;
-    for (;;) {
-        ssize_t received = channel_recv(channel, frame + used, sizeof frame - used);
-        if (received == 0 || (received < 0 && errno != EAGAIN))
-            return report_lost(err);
-        if (received < 0 && wait_for(channel, POLLIN, deadline, err) != MCOMP_OK)
-            return err->code;
-        if (received < 0)
-            continue;
-        used += (size_t)received;
-        int state = wire_frame_peek(frame, used, sizeof frame / 2, &header, &body);
-        if (state != WIRE_FRAME_WHOLE && state != WIRE_FRAME_BAD)
-            continue;
-        *response = state == WIRE_FRAME_WHOLE ? mcomp__copies__v1__response__unpack(NULL, body, frame + header) : NULL;
-        return *response ? MCOMP_OK : err_set(err, MCOMP_FAILED_PRECONDITION, "what listens there is not an mcompd");
-    }
+    struct blocking_input input = {0};
+    ProtobufCMessage *message;
+    enum mcomp_status code = blocking_receive(channel, &input, &mcomp__copies__v1__response__descriptor, RESPONSE_BYTES_MAX, limit, &message, err);
+    free(input.bytes);
+    *response = (Mcomp__Copies__V1__Response *)message;
+    if (code != MCOMP_OK && code != MCOMP_DATA_LOSS)
+        return explain_io_error(code, err);
+    return message ? MCOMP_OK : err_set(err, MCOMP_FAILED_PRECONDITION, "what listens there is not an mcompd");
 }
 
 /** Explains a response without a result. A server that knows JoinNode sends one only if it refuses the whole connection. */
