@@ -5,7 +5,6 @@
 
 #include "core/structures/dict.h"
 #include "restore/placement.h"
-#include "restore/test_defects.h"
 
 /** One region of a structure, with a valid header. */
 struct part {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
 #include "restore/parts.h"
 #include "restore/rebuild.h"
@@ -123,10 +124,10 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
     uint64_t copied = from->bytes < to->bytes ? from->bytes : to->bytes;
     bool has_moved = from->address != to->address, has_new_range = !hash_range_equals(old->dict.range, entry->range);
     uint8_t header[DICT_HEADER_BYTES], copy[REGION_ENTRY_BYTES];
-    if (has_moved && !has_defect(DEFECT_NO_COPY))
+    if (has_moved && !DEFECT(NO_COPY))
         overlay_add_copy(overlay, to->address, copied, from->address);
     overlay_add_zeros(overlay, to->address + copied, to->bytes - copied);
-    if (has_new_range && !has_defect(DEFECT_NO_RANGE)) {
+    if (has_new_range && !DEFECT(NO_RANGE)) {
         memcpy(header, old->header, sizeof header);
         dict_set_range(header, entry->range, !hash_range_equals(old->keys, entry->range));
         overlay_add_data(overlay, to->address, sizeof header, header);
@@ -197,10 +198,10 @@ static enum mcomp_status follow_directory(const struct placement *placement, con
         const struct region_entry *old = &placement->old.entries[i];
         const struct part *part = part_list_find_address(parts, old->info.address);
         bool has_left = part ? !stays[part - parts->items] : part_is_migration_entry(old);
-        if (has_left && !old->info.in_place && placement_is_lost(placement, old->info.address) && !has_defect(DEFECT_NO_ZEROS))
+        if (has_left && !old->info.in_place && placement_is_lost(placement, old->info.address) && !DEFECT(NO_ZEROS))
             overlay_add_zeros(overlay, old->info.address, old->info.bytes);
     }
-    if (placement->input->tables && !has_defect(DEFECT_NO_SCRUB))
+    if (placement->input->tables && !DEFECT(NO_SCRUB))
         scrub_reassigned_memory(placement, current, stays, overlay);
     free(stays);
     return status;

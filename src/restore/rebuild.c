@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "core/regions/move.h"
 #include "restore/survivors.h"
 
@@ -77,7 +78,7 @@ static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
 {
     struct region_directory *directory = rebuild->directory;
     const struct region_span span = entry_span(entry);
-    bool overlaps = region_find_overlap(directory, span.from, span.to, NULL) && !has_defect(DEFECT_NO_OVERLAP);
+    bool overlaps = region_find_overlap(directory, span.from, span.to, NULL) && !DEFECT(NO_OVERLAP);
     if (overlaps || (entry->state == REGION_IN_USE && region_find(directory, entry->info.name)))
         return false;
     if (directory->count == directory->header.slots) {
@@ -136,7 +137,7 @@ static void add_other_regions(struct rebuild *rebuild)
     const struct placement *placement = rebuild->placement;
     for (size_t i = 0; i < placement->old.count; i++) {
         struct region_entry entry = placement->old.entries[i];
-        if (!is_superseded(rebuild, &entry) && (!placement->input->tables || has_defect(DEFECT_NO_VERIFY) || verify_old_entry(placement, &entry)))
+        if (!is_superseded(rebuild, &entry) && (!placement->input->tables || DEFECT(NO_VERIFY) || verify_old_entry(placement, &entry)))
             (void)add_entry(rebuild, &entry);
     }
 }
@@ -146,7 +147,7 @@ static void add_listed_plain_regions(struct rebuild *rebuild)
 {
     const struct name_tables *tables = rebuild->placement->input->tables;
     char base_name[MCOMP_REGION_NAME_BYTES];
-    for (size_t i = 0; tables && i < tables->count && !has_defect(DEFECT_NO_VERIFY); i++)
+    for (size_t i = 0; tables && i < tables->count && !DEFECT(NO_VERIFY); i++)
         if (!part_get_base_name(&tables->entries[i], rebuild->directory->segment_bytes, base_name) && !part_is_migration_entry(&tables->entries[i]))
             (void)add_entry(rebuild, &tables->entries[i]);
 }
@@ -343,7 +344,7 @@ static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, enum selecti
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < parts->count; i++) {
         struct region_entry entry;
-        if (!is_selected(rebuild, parts->items[i].base_name, selection) || has_defect(DEFECT_NO_GAP))
+        if (!is_selected(rebuild, parts->items[i].base_name, selection) || DEFECT(NO_GAP))
             continue;
         for (uint64_t next = 0; status == MCOMP_OK && next_missing_entry(rebuild, &parts->items[i], &next, &entry);)
             status = add_part_in_gap(rebuild, parts->items[i].base_name, entry, part_used_bytes(&parts->items[i]), err);

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/test_defects.h"
+
 #define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
 
 /* ---- checks against forgery ---- */
@@ -92,11 +94,11 @@ static enum mcomp_status add_candidate(const struct placement *placement, uint64
         status = detect_orphan(placement, &part, &is_orphan, err);
     if (status != MCOMP_OK || !found || is_orphan)
         return status;
-    part.has_copy = part.has_copy && check_copy(placement, &part) && !has_defect(DEFECT_NO_REPORT);
+    part.has_copy = part.has_copy && check_copy(placement, &part) && !DEFECT(NO_REPORT);
     if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)))
         return MCOMP_OK;
     part.entry.is_suspect |= placement->input->tables != NULL;
-    if (!has_defect(DEFECT_NO_LENGTHEN))
+    if (!DEFECT(NO_LENGTHEN))
         cover_used_blocks(placement, old, &part);
     return append_candidate(&part, candidates, err);
 }

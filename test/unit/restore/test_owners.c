@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
+#include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
-#include "restore/test_defects.h"
 #include "unit/restore/model_grid.h"
 
 #define SEEDS 150u
@@ -25,7 +25,12 @@
 #define ALL_NODES (NODE(MODEL_NODES) - 1)
 #define DIRECTORY NODE(MODEL_DIRECTORY_NODE)
 
-enum placement_defect placement_defect;
+static const char *placement_defect; /* The planted bug that is switched on, or NULL. */
+
+int test_defect_is_on(const char *name)
+{
+    return placement_defect && strcmp(name, placement_defect) == 0;
+}
 
 static const char *const names[NAMES] = {"dict/a", "dict/b", "dict/c", "x", "y", "z"};
 
@@ -44,7 +49,7 @@ static int setup(void **state)
     model_open(&fixture->grid);
     model_open(&fixture->snapshot);
     model_open(&fixture->empty);
-    placement_defect = DEFECT_NONE;
+    placement_defect = NULL;
     return 0;
 }
 
@@ -175,9 +180,9 @@ static void no_marker_reaches_another_name(void **state)
 
 static void each_planted_bug_is_found(void **state)
 {
-    placement_defect = DEFECT_NO_SCRUB;
+    placement_defect = "NO_SCRUB"; /* memory that has changed its owner gets the snapshot's bytes */
     assert_true(find_failing_seed(*state) < SEEDS);
-    placement_defect = DEFECT_NO_VERIFY;
+    placement_defect = "NO_VERIFY"; /* the snapshot's entries are not checked against the name tables */
     assert_true(find_failing_seed(*state) < SEEDS);
 }
 

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
+#include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
-#include "restore/test_defects.h"
 #include "unit/restore/model_grid.h"
 
 #define SEEDS 300u
@@ -21,7 +21,12 @@
 #define NODE(number) (1u << (number))
 #define DIRECTORY NODE(MODEL_DIRECTORY_NODE)
 
-enum placement_defect placement_defect;
+static const char *placement_defect; /* The planted bug that is switched on, or NULL. */
+
+int test_defect_is_on(const char *name)
+{
+    return placement_defect && strcmp(name, placement_defect) == 0;
+}
 
 static const char *const names[NAMES] = {"dict/a", "dict/b", "dict/c"};
 
@@ -40,7 +45,7 @@ static int setup(void **state)
     model_open(&fixture->snapshot);
     model_open(&fixture->before);
     model_open(&fixture->empty);
-    placement_defect = DEFECT_NONE;
+    placement_defect = NULL;
     return 0;
 }
 
@@ -200,13 +205,23 @@ static void only_writes_since_the_snapshot_are_lost(void **state)
 
 static void each_planted_bug_is_found(void **state)
 {
-    for (placement_defect = DEFECT_NONE + 1; placement_defect < DEFECT_COUNT; placement_defect++) {
+    static const char *const defects[] = {
+        "NO_COPY",     /* a part that has migrated gets only the snapshot's bytes at its new address */
+        "NO_RANGE",    /* a part keeps the snapshot's hash range */
+        "NO_ZEROS",    /* a part that has left comes back */
+        "NO_REPORT",   /* entry copies are ignored */
+        "NO_OVERLAP",  /* an entry stays although a surviving part has its memory */
+        "NO_GAP",      /* keys that have migrated to a lost node get no region */
+        "NO_LENGTHEN", /* an entry keeps its length although the part has grown */
+    };
+    for (size_t i = 0; i < sizeof defects / sizeof *defects; i++) {
+        placement_defect = defects[i];
         const char *fault = NULL;
         for (uint32_t seed = 1; seed <= SEEDS && !fault; seed++)
             fault = run_history(*state, seed);
         if (!fault)
-            fail_msg("bug %d is not found", placement_defect);
-        print_message("bug %d: %s\n", placement_defect, fault);
+            fail_msg("bug %s is not found", placement_defect);
+        print_message("bug %s: %s\n", placement_defect, fault);
     }
 }
 
