@@ -46,21 +46,14 @@ static void set_deadline(struct rpc *rpc, uint32_t timeout_ms)
 /** Returns false if it has failed the call. */
 static bool attach_caller(struct rpc *rpc, const struct identity *caller)
 {
-    if (rpc->method->flags & METHOD_NO_CLIENT) {
-        struct identity *copy = rpc_alloc_buffer(rpc, sizeof *copy);
-        if (copy)
-            rpc->caller = memcpy(copy, caller, sizeof *copy);
-        else
-            rpc_fail_no_memory(rpc);
-        return copy;
-    }
+    if (rpc->method->flags & METHOD_NO_CLIENT)
+        return true;
     struct mcomp_error error;
     rpc->client = user_clients_acquire(&rpc->dispatcher->clients, caller, &error);
     if (!rpc->client) {
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
         return false;
     }
-    rpc->caller = &rpc->client->user;
     return true;
 }
 

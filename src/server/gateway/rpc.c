@@ -63,11 +63,6 @@ uint32_t rpc_node(const struct rpc *rpc)
     return rpc->dispatcher->node;
 }
 
-const struct identity *rpc_caller(const struct rpc *rpc)
-{
-    return rpc->caller;
-}
-
 bool rpc_is_shutting_down(const struct rpc *rpc)
 {
     return rpc->dispatcher->is_shutting_down;
@@ -517,7 +512,6 @@ bool rpc_start_nested(struct rpc *parent, rpc_handler *handler, const ProtobufCM
     rpc->parent = parent;
     rpc->root = parent->root;
     rpc->client = parent->client;
-    rpc->caller = parent->caller;
     rpc->start_ns = parent->start_ns;
     rpc->deadline_ns = parent->deadline_ns;
     rpc->has_own_deadline = true;

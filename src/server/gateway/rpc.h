@@ -37,9 +37,6 @@ struct ev_loop *rpc_loop(const struct rpc *rpc);
 const struct config *rpc_config(const struct rpc *rpc);
 uint32_t rpc_node(const struct rpc *rpc);
 
-/** Returns the caller's identity. Its role is IDENTITY_NONE without TLS. */
-const struct identity *rpc_caller(const struct rpc *rpc);
-
 /** Returns true once the gateway has begun to shut down. */
 bool rpc_is_shutting_down(const struct rpc *rpc);
 

@@ -33,7 +33,6 @@ struct rpc {
     const struct method *method;  /* NULL in a nested call */
     struct grpc_stream *stream;   /* NULL in a nested call, and once the stream is finished */
     struct user_client *client;   /* NULL with METHOD_NO_CLIENT */
-    const struct identity *caller;
     struct rpc *root, *parent;    /* `root` is the call with the stream */
     struct rpc_list children;
     LIST_ENTRY(rpc) link;         /* among the parent's children, or the dispatcher's calls */
