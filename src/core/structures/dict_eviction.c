@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Frees space in a full block of a dictionary. */
+/** Frees space in a full block of a dictionary: drops expired entries, evicts those of a cache, or moves some to another block. */
 #include <stdlib.h>
 
 #include "base/le.h"
