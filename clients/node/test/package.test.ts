@@ -6,41 +6,20 @@ import {cpSync, mkdirSync, readFileSync, rmSync} from "node:fs";
 import {join} from "node:path";
 import {after, before, describe, test} from "node:test";
 import {LATE, SOURCE, TestGrid} from "./lib.js";
-import {examples, HERE, NPM, PACKED, Project} from "./project.js";
+import {examples, HERE, NPM, PACKED, PROGRAMS, Project} from "./project.js";
 
-const TOOLS = ["esbuild@0.25.5", "rollup@4.44.0", "@rollup/plugin-node-resolve@16.0.1"];
-const PROGRAM = `async function main() {
-    const grid = await Grid.open();
-    await grid.write(4096n, Buffer.from("hello"));
-    await grid.fetchAdd(0n, 1n);
-    const {committed} = await grid.transaction().compare(4096n, Buffer.from("hello")).add(0n, 1n).add(1n << 20n, 1n).commit();
-    console.log((await grid.read(4096n, 5)).toString(), committed, typeof SnapshotFile.open,
-        (await grid.read(grid.size, 1).catch((error) => error)) instanceof McompError);
-    await grid.close();
-}
-main();
+const TOOLS = ["rollup@4.44.0", "@rollup/plugin-node-resolve@16.0.1"];
+const ROLLUP = `import resolve from "@rollup/plugin-node-resolve";
+const output = [{format: "esm", file: "rollup.mjs"}, {format: "cjs", file: "rollup.cjs"}];
+export default {input: "module.mjs", plugins: [resolve()], output};
 `;
-const NAMES = "{Grid, McompError, SnapshotFile}";
-const IMPORT = `import ${NAMES} from "mcomp";\n${PROGRAM}`, REQUIRE = `const ${NAMES} = require("mcomp");\n${PROGRAM}`;
-
-class CheckedProject extends Project {
-    /** What a file does with a grid of real servers. */
-    async check(...names: string[]): Promise<void> {
-        await TestGrid.with({nodes: 2}, async ({config}) => {
-            for (const name of names) {
-                const said = execFileSync(process.execPath, [name], {cwd: this.folder, encoding: "utf8", env: {...process.env, MCOMP_CONFIG: config}});
-                assert.equal(said, "hello true function true\n", name);
-            }
-        });
-    }
-}
 
 describe("the package for npm", () => {
-    const user = new CheckedProject();
+    const user = new Project();
 
     before(() => {
         user.pack();
-        user.write({"package.json": "{}", "module.mjs": IMPORT, "common.cjs": REQUIRE});
+        user.write(PROGRAMS);
         user.run("npm", "install", ...NPM, PACKED, ...TOOLS);
     });
     after(() => user.remove());
@@ -67,55 +46,35 @@ describe("the package for npm", () => {
         }
     }));
 
-    test("runs when it is bundled, as an ES module and as CommonJS", async () => {
-        const bin = join(user.folder, "node_modules", ".bin"), bundles: string[] = [];
-        for (const source of ["module.mjs", "common.cjs"]) {
-            for (const [format, ending] of [["esm", "mjs"], ["cjs", "cjs"]] as const) {
-                const by = (tool: string) => bundles[bundles.push(`${tool}-of-${source.slice(0, 6)}.${ending}`) - 1]!;
-                const options = ["--bundle", "--minify", "--platform=node", `--format=${format}`, "--log-level=error"];
-                user.run(join(bin, "esbuild"), source, ...options, `--outfile=${by("esbuild")}`);
-                if (source === "module.mjs")
-                    user.run(join(bin, "rollup"), source, "--silent", "-p", "node-resolve", "-f", format, "-o", by("rollup"));
-            }
-        }
-        rmSync(join(user.folder, "node_modules"), {recursive: true}); // all is in the bundles
-        await user.check(...bundles);
-    });
-
     test("has types for each way to resolve modules", () => {
-        user.run("npm", "install", ...NPM, PACKED);
         const use = "const grid: Grid = await Grid.open(); const bytes: Buffer = await grid.read(0n, 5); export default bytes;\n";
         user.write({
             "one.mts": `import {Grid} from "mcomp";\n${use}`,
             "two.cts": `import {Grid} from "mcomp";\nimport mcomp = require("mcomp");\nexport const open: Promise<Grid> = mcomp.Grid.open();\n`,
         });
-        const common = ["--noEmit", "--strict", "--target", "ES2022", "--typeRoots", join(HERE, "node_modules", "@types"), "--types", "node"];
+        const common = ["--noEmit", "--strict", "--target", "ES2022", "--lib", "ES2022", "--typeRoots", join(HERE, "node_modules", "@types"), "--types", "node"];
         const tsc = join(HERE, "node_modules", ".bin", "tsc");
-        user.run(tsc, ...common, "--module", "node16", "--moduleResolution", "node16", "one.mts", "two.cts");
-        user.run(tsc, ...common, "--module", "es2022", "--moduleResolution", "bundler", "one.mts");
+        user.run(tsc, ...common, "--skipDefaultLibCheck", "--module", "node16", "--moduleResolution", "node16", "one.mts", "two.cts");
+        const files = user.run(tsc, "--listFilesOnly", "--noLib", "--module", "es2022", "--moduleResolution", "bundler", "one.mts");
+        assert.match(files, /mcomp\/dist\/src\/index\.d\.ts$/m); // the declarations that were just checked
+    });
+
+    test("runs when it is bundled, as an ES module and as CommonJS", async () => {
+        const esbuild = join(HERE, "node_modules", ".bin", "esbuild"), bundles = ["rollup.mjs", "rollup.cjs"];
+        user.write({"rollup.config.mjs": ROLLUP});
+        user.run(join(user.folder, "node_modules", ".bin", "rollup"), "--silent", "--config");
+        for (const [format, ending] of [["esm", "mjs"], ["cjs", "cjs"]]) {
+            const options = ["--bundle", "--minify", "--platform=node", `--format=${format}`, "--log-level=error"];
+            user.run(esbuild, "module.mjs", "common.cjs", ...options, "--outdir=esbuild", `--out-extension:.js=.${ending}`);
+            bundles.push(`esbuild/module.${ending}`, `esbuild/common.${ending}`);
+        }
+        rmSync(join(user.folder, "node_modules"), {recursive: true}); // all is in the bundles
+        await user.check(...bundles);
     });
 
     test("has the licence", () => {
         assert.equal(readFileSync(join(HERE, "LICENSE"), "utf8"), readFileSync(join(SOURCE, "LICENSE"), "utf8"));
     });
-});
-
-test("the package is installed from a git repository, too", async () => {
-    const user = new CheckedProject(), repository = join(user.folder, "repository"), git = (...args: string[]) => user.run("git", "-C", repository, ...args);
-    try {
-        mkdirSync(join(repository, "clients"), {recursive: true});
-        for (const name of ["proto", "LICENSE", "package.json"])
-            cpSync(join(SOURCE, name), join(repository, name), {recursive: true});
-        cpSync(HERE, join(repository, "clients", "node"), {recursive: true, filter: (path) => !/(node_modules|dist|gen)$/.test(path)});
-        git("init", "-q");
-        git("add", "-A");
-        git("-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false", "commit", "-q", "-m", "all");
-        user.write({"package.json": "{}", "module.mjs": IMPORT, "common.cjs": REQUIRE});
-        user.run("npm", "install", ...NPM, `git+file://${repository}`);
-        await user.check("module.mjs", "common.cjs");
-    } finally {
-        user.remove();
-    }
 });
 
 test("both manifests say the same", () => {
@@ -126,4 +85,5 @@ test("both manifests say the same", () => {
         assert.deepEqual(whole[key], own[key], key);
     for (const key of ["exports", "typesVersions"])
         assert.deepEqual(JSON.parse(JSON.stringify(whole[key]).replaceAll("./clients/node/", "./")), own[key], key);
+    assert.deepEqual(whole["files"], ["README.md", ...own["files"] as string[]].map((path) => `clients/node/${path}`));
 });

@@ -13,6 +13,7 @@ import type {McompStore} from "../src/plugins/express_session.js";
 import type {KeyvMcomp} from "../src/plugins/keyv.js";
 import {PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
 import {examples, HERE, NPM, PACKED, Project} from "./project.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20, HOUR = 3600000;
 const FRAMEWORKS = ["keyv@5.6.0", "express@5.1.0", "express-session@1.18.2", "@types/express-session@1.18.2", "@types/node@18.19.130"];
@@ -84,7 +85,8 @@ describe("plug-ins", () => {
         assert.equal(cases.length, 42);
         for (const [number, [name, body]] of cases.entries()) {
             dictionary = grid.dict(`keyv-${number}`, {size: MIB}); // some tests leave calls in flight, which must not reach the next one
-            await until(async () => {
+            const usesTtl = /ttl|expir/i.test(name + String(body));
+            await repeatIfStalled(`Keyv ${name}`, usesTtl ? SUITE_TTL_MS : 0, async () => {
                 for (const hook of setups)
                     await hook();
                 const startedAt = performance.now();
@@ -93,11 +95,10 @@ describe("plug-ins", () => {
                 } catch (cause) {
                     if (performance.now() - startedAt < SUITE_TTL_MS - 1)
                         throw new Error(name, {cause});
-                    return false; // the machine was too slow for this test
+                    throw new Late(`${name}: ${String(cause)}`, {cause});
                 }
                 for (const hook of cleanups)
                     await hook();
-                return true;
             });
         }
     }));
@@ -179,6 +180,7 @@ describe("plug-ins", () => {
             const store: KeyvStoreAdapter = new KeyvMcomp(grid.cache("pages"));
             new Keyv({store});
             session({secret: "s", store: new McompStore(grid.dict<string>("sessions"))});\n`});
-        user.run(join(HERE, "node_modules", ".bin", "tsc"), "--noEmit", "--strict", "--skipLibCheck", "--target", "ES2022", "--module", "node16", "types.ts");
+        user.run(join(HERE, "node_modules", ".bin", "tsc"), "--noEmit", "--strict", "--skipLibCheck", "--target", "ES2022", "--lib", "ES2022",
+            "--module", "node16", "types.ts");
     });
 });

@@ -3,17 +3,18 @@
 //
 // Each lease has a slot in shared memory with a due time. While the event loop keeps advancing that time, the thread sends nothing. Otherwise it renews the
 // lease on its own connection. It also resolves an overdue take, whose job would sit in the socket buffer until its lease expired.
+// The code that runs in the thread is in lease_thread/.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
 import {encodeHello} from "../conn/hello.js";
+import {SOURCE} from "../gen/lease_thread_source.js";
 import {slotAddress} from "../regions/directory.js";
 import type {TxnId} from "../wire/packer.js";
 import type {PartLocation} from "./opener.js";
-import {SLOT_WORDS, SOURCE, WORDS} from "./lease_thread_source.js";
+import {type Message, NEVER, SLOT_WORDS, WORDS} from "./lease_thread/shared.js";
 
 const TABLE_SLOTS = 256; // slots per allocation
 const TARGET_REFRESH_MS = 10000; // after this time, the nodes' addresses and the certificate are sent to the thread again
-const NEVER = (1n << 64n) - 1n;
 
 /** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
 export function isFailureCode(code: number): boolean {
@@ -63,7 +64,7 @@ class LeaseThread {
     allocate(): BigUint64Array {
         if (this.free.length === 0) {
             const table = new BigUint64Array(new SharedArrayBuffer(TABLE_SLOTS * SLOT_WORDS * BigUint64Array.BYTES_PER_ELEMENT));
-            this.worker?.postMessage({table});
+            this.post({kind: "addSlots", table});
             for (let at = 0; at < table.length; at += SLOT_WORDS)
                 this.free.push(table.subarray(at, at + SLOT_WORDS));
         }
@@ -83,7 +84,7 @@ class LeaseThread {
         if (now() - target.sentAt > TARGET_REFRESH_MS || target.nodes < listed.length) {
             const {segmentSize, connectTimeoutMs, config, identity} = context;
             this.targets.set(context, {id: target.id, sentAt: now(), nodes: listed.length});
-            this.worker?.postMessage({id: target.id, grid: {nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
+            this.post({kind: "setGrid", id: target.id, grid: {nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
                 initialNodes: config.nodes.length, segmentSize, hello: Uint8Array.from(encodeHello(context, undefined)),
                 timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1), ...identity?.exportSettings()}});
         }
@@ -94,7 +95,7 @@ class LeaseThread {
     unregister(context: Context): boolean {
         const target = this.targets.get(context);
         if (target)
-            this.worker?.postMessage({id: target.id});
+            this.post({kind: "removeGrid", id: target.id});
         if (!this.targets.delete(context) || this.targets.size > 0)
             return false;
         process.off("exit", this.onExit);
@@ -102,12 +103,16 @@ class LeaseThread {
         return true;
     }
 
+    private post(message: Message): void {
+        this.worker?.postMessage(message);
+    }
+
     /** Blocks until the thread has released all leases, for at most the connect timeout. */
     private releaseAll(isClean: boolean): void {
         if (this.used === 0 || !this.isRunning)
             return;
         const finished = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-        this.worker!.postMessage({exit: {isClean, finished}});
+        this.post({kind: "exit", isClean, finished});
         Atomics.wait(finished, 0, 0, Math.max(0, ...[...this.targets.keys()].map(({connectTimeoutMs}) => connectTimeoutMs)));
     }
 }

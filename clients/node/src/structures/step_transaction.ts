@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transactions that include steps: changes to dictionaries, queues and logs.
-import {create, fromBinary} from "@bufbuild/protobuf";
+import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
-import {Refusal, StepSchema, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
+import {Refusal, StepSchema, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
+import {parseStepResults} from "../wire/steps.js";
 import type {PartLocation} from "./opener.js";
 import {keyOf, type StepOp, type Structure} from "./structure.js";
 
@@ -52,22 +53,6 @@ class StepPlanShare extends Share {
     override get hasAnswer(): boolean {
         return this.steps.length > 0 || super.hasAnswer;
     }
-}
-
-/** Parses `count` length-prefixed step results from a Resolve response. Returns undefined if any is missing. */
-function parseStepResults(answer: Uint8Array, count: number): StepResult[] | undefined {
-    const results: StepResult[] = [];
-    for (let at = 0; results.length < count;) {
-        let length = 0, byte = 128;
-        for (let shift = 0; byte >= 128 && shift < 28 && at < answer.length; shift += 7) {
-            byte = answer[at++]!;
-            length |= (byte & 127) << shift;
-        }
-        if (byte >= 128 || length > answer.length - at)
-            return undefined;
-        results.push(fromBinary(StepResultSchema, answer.subarray(at, at += length)));
-    }
-    return results;
 }
 
 class StepPlan extends Plan {

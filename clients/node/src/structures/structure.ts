@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Base class of dictionaries, queues and logs: sends queries and single-step transactions.
-import {fromBinary} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {CallOptions} from "../conn/call.js";
-import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
+import {type Items, type Part, Refusal, type Step, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
 import type {Op, ResultKind} from "../wire/frame.js";
 import type {TxnId} from "../wire/packer.js";
+import {parseStepResults} from "../wire/steps.js";
 import {BackingRegions} from "./backing_regions.js";
 import type {PartLocation} from "./opener.js";
 
@@ -70,7 +70,7 @@ class StepWork extends Work {
     }
 
     override takeData(_share: Share, {steps, answer}: TransactionResult): boolean {
-        this.result = steps[0] ?? parseResolvedResult(answer);
+        this.result = steps[0] ?? parseStepResults(answer, 1)?.[0];
         return this.result !== undefined;
     }
 
@@ -78,18 +78,6 @@ class StepWork extends Work {
         this.refusal = refusal;
         return refusal !== Refusal.UNSPECIFIED;
     }
-}
-
-/** Parses the length-prefixed step result in a Resolve response. */
-function parseResolvedResult(answer: Uint8Array): StepResult | undefined {
-    let length = 0, at = 0;
-    for (let shift = 0; at < answer.length && shift < 28; shift += 7) {
-        const byte = answer[at++]!;
-        length |= (byte & 127) << shift;
-        if (byte < 128)
-            return length <= answer.length - at ? fromBinary(StepResultSchema, answer.subarray(at, at + length)) : undefined;
-    }
-    return undefined;
 }
 
 /** Returns the key of a dictionary step, or 0 for other steps. */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated code.
-import {type DictBatchResult, type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult,
+import {fromBinary} from "@bufbuild/protobuf";
+import {type DictBatchResult, type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult, StepResultSchema,
     TransactionResult_Outcome as TxnOutcome, TransactionResult_Reason as Reason, type Value} from "../gen/mcomp_pb.js";
 import {BATCH_FIELDS, deferEntries} from "./batches.js";
 import {packer, packHeader, packPart, packTxnId, type TxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
@@ -92,6 +93,22 @@ function decodeStepResult(reader: Unpacker): StepResult {
             throw unsupported;
     }
     return decoded;
+}
+
+/** Parses `count` length-prefixed step results from a Resolve response. Returns undefined if any is missing. */
+export function parseStepResults(answer: Uint8Array, count: number): StepResult[] | undefined {
+    const results: StepResult[] = [];
+    for (let at = 0; results.length < count;) {
+        let length = 0, byte = 128;
+        for (let shift = 0; byte >= 128 && shift < 28 && at < answer.length; shift += 7) {
+            byte = answer[at++]!;
+            length |= (byte & 127) << shift;
+        }
+        if (byte >= 128 || length > answer.length - at)
+            return undefined;
+        results.push(fromBinary(StepResultSchema, answer.subarray(at, at += length)));
+    }
+    return results;
 }
 
 function decodeBatchResult(reader: Unpacker): DictBatchResult {
