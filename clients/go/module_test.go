@@ -27,8 +27,7 @@ func TestGeneratedCode(t *testing.T) {
 	}
 	comments := regexp.MustCompile(`(?m)\s*//.*$`) // as the version of protoc is
 	names, _ := filepath.Glob("*.pb.go")
-	others, _ := filepath.Glob("_mcomp/*/*.pb.go")
-	for _, name := range append(names, others...) {
+	for _, name := range names {
 		made, err := os.ReadFile(filepath.Join(folder, name))
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"example.com/library"
 	"mcomp"
+	"mcomp/_mcomp/registry"
 	"mcomp/mcomppb"
 	"mcomp/snapshotpb"
 )
@@ -55,5 +56,6 @@ func main() {
 	must(protojson.Unmarshal(text, packed) == nil, string(text))
 	record := &snapshotpb.Record{Kind: &snapshotpb.Record_Header{Header: snapshot.Header()}}
 	must(proto.Equal(record, proto.Clone(record)))
+	registry.RegisterFile(mcomppb.File_mcomp_proto) // names that clash must not panic
 	fmt.Println("all is well")
 }

@@ -11,6 +11,7 @@ import (
 	protoregistry "google.golang.org/protobuf/reflect/protoregistry"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	mcomp "mcomp"
+	registry "mcomp/_mcomp/registry"
 	reflect "reflect"
 	sync "sync"
 )
@@ -15319,7 +15320,7 @@ var RestoreState_value = map[string]int32{
 }
 
 func init() {
-	protoregistry.GlobalFiles.RegisterFile((*mcomp.AddedNode)(nil).ProtoReflect().Descriptor().ParentFile())
+	registry.RegisterFile((*mcomp.AddedNode)(nil).ProtoReflect().Descriptor().ParentFile())
 	protoregistry.GlobalTypes.RegisterMessage((*mcomp.AddedNode)(nil).ProtoReflect().Type())
 	protoregistry.GlobalTypes.RegisterMessage((*mcomp.OperationCount)(nil).ProtoReflect().Type())
 	protoregistry.GlobalTypes.RegisterMessage((*mcomp.StatusResult)(nil).ProtoReflect().Type())

@@ -11,6 +11,7 @@ import (
 	protoregistry "google.golang.org/protobuf/reflect/protoregistry"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	mcomp "mcomp"
+	registry "mcomp/_mcomp/registry"
 	reflect "reflect"
 	sync "sync"
 )
@@ -3622,6 +3623,6 @@ func file_snapshot_proto_init() {
 type Header = mcomp.SnapshotHeader
 
 func init() {
-	protoregistry.GlobalFiles.RegisterFile((*mcomp.SnapshotHeader)(nil).ProtoReflect().Descriptor().ParentFile())
+	registry.RegisterFile((*mcomp.SnapshotHeader)(nil).ProtoReflect().Descriptor().ParentFile())
 	protoregistry.GlobalTypes.RegisterMessage((*mcomp.SnapshotHeader)(nil).ProtoReflect().Type())
 }

@@ -5,7 +5,7 @@
 //
 // The package of the client imports no other one of its module, so that it can be built under any path: see _mcomp/README.md. All messages are its own there.
 // What its users get to see, such as StatusResult, has names for them in shown.pb.go, with the fields in the comments, so that go doc shows these and not the
-// methods of generated code. The packages in _mcomp have all messages, as far as possible the client's.
+// methods of generated code. The packages in _mcomp are frozen, and not written.
 package main
 
 import (
@@ -31,12 +31,11 @@ type source struct {
 	from   string // the file that these go to
 	prefix string // of their names for users of the client's package
 	own    string // of all names in generated code there
-	public string // the package in _mcomp
 }
 
 var sources = []source{
-	{"mcomp", "StatusResult", "status", "", "pb", "mcomppb"},
-	{"snapshot", "Header", "header", "Snapshot", "snap", "snapshotpb"},
+	{"mcomp", "StatusResult", "status", "", "pb"},
+	{"snapshot", "Header", "header", "Snapshot", "snap"},
 }
 
 func main() {
@@ -71,13 +70,10 @@ func (s source) generate(to string, names *bytes.Buffer) error {
 		return err
 	}
 	shown, others := s.divide(all)
-	if err = s.write(to, "mcomp", []*descriptorpb.FileDescriptorProto{shown, others}, others, nil); err != nil {
+	if err = s.write(to, []*descriptorpb.FileDescriptorProto{shown, others}, others, nil); err != nil {
 		return err
 	}
-	if err = s.write(to, "mcomp", []*descriptorpb.FileDescriptorProto{shown}, shown, names); err != nil {
-		return err
-	}
-	return s.write(filepath.Join(to, "_mcomp", s.public), s.public, []*descriptorpb.FileDescriptorProto{shown, others}, others, nil)
+	return s.write(to, []*descriptorpb.FileDescriptorProto{shown}, shown, names)
 }
 
 // describe has protoc read the file.
@@ -157,17 +153,12 @@ func (s source) divide(all *descriptorpb.FileDescriptorProto) (shown, others *de
 	return shown, others
 }
 
-// write generates the Go of one of the files into a folder, for a package. names, unless nil, gets the names for users of what the file has.
-func (s source) write(folder, name string, files []*descriptorpb.FileDescriptorProto, file *descriptorpb.FileDescriptorProto, names *bytes.Buffer) error {
-	client := name == "mcomp"
+// write generates the Go of one of the files into a folder. names, unless nil, gets the names for users of what the file has.
+func (s source) write(folder string, files []*descriptorpb.FileDescriptorProto, file *descriptorpb.FileDescriptorProto, names *bytes.Buffer) error {
 	request := &pluginpb.CodeGeneratorRequest{FileToGenerate: []string{file.GetName()}, ProtoFile: files}
 	parameters := []string{}
 	for _, f := range files {
-		in := "mcomp"
-		if f == file {
-			in = name
-		}
-		parameters = append(parameters, fmt.Sprintf("M%s=./%s;%s", f.GetName(), in, in)) // protogen wants a slash in a path
+		parameters = append(parameters, fmt.Sprintf("M%s=./mcomp;mcomp", f.GetName())) // protogen wants a slash in a path
 	}
 	request.Parameter = proto.String(strings.Join(parameters, ","))
 	plugin, err := protogen.Options{}.New(request)
@@ -175,35 +166,21 @@ func (s source) write(folder, name string, files []*descriptorpb.FileDescriptorP
 		return err
 	}
 	for _, f := range plugin.Files {
-		switch {
-		case client:
-			rename(f.Enums, f.Messages, s.own)
-		case f.Proto.GetName() != file.GetName():
-			rename(f.Enums, f.Messages, s.prefix)
-		}
+		rename(f.Enums, f.Messages, s.own)
 	}
 	generated := plugin.FilesByPath[file.GetName()]
 	if names != nil {
 		s.writeNames(names, generated)
 	}
-	if client {
-		generated.GoDescriptorIdent.GoName = "f" + generated.GoDescriptorIdent.GoName[1:]
-	} else {
-		generated.GoDescriptorIdent.GoName = "File_" + s.name + "_proto"
-	}
-	out := internal_gengo.GenerateFile(plugin, generated)
-	if !client {
-		s.forward(out, plugin.FilesByPath[files[0].GetName()])
-	}
-	text, err := out.Content()
+	generated.GoDescriptorIdent.GoName = "f" + generated.GoDescriptorIdent.GoName[1:]
+	text, err := internal_gengo.GenerateFile(plugin, generated).Content()
 	if err != nil {
 		return err
 	}
-	if client { // so that a program may have messages of the same names, such as from a copy of proto/*.proto
-		text = []byte(strings.NewReplacer("protoimpl.TypeBuilder{\n", "protoimpl.TypeBuilder{\n\t\tTypeRegistry: ownTypes,\n",
-			"protoimpl.DescBuilder{\n", "protoimpl.DescBuilder{\n\t\t\tFileRegistry:  ownFiles,\n").Replace(string(text)))
-	}
-	if text, err = format.Source(bytes.ReplaceAll(text, []byte(`"./mcomp"`), []byte(`"mcomp"`))); err != nil {
+	// so that a program may have messages of the same names, such as from a copy of proto/*.proto
+	text = []byte(strings.NewReplacer("protoimpl.TypeBuilder{\n", "protoimpl.TypeBuilder{\n\t\tTypeRegistry: ownTypes,\n",
+		"protoimpl.DescBuilder{\n", "protoimpl.DescBuilder{\n\t\t\tFileRegistry:  ownFiles,\n").Replace(string(text)))
+	if text, err = format.Source(text); err != nil {
 		return err
 	}
 	if err = os.MkdirAll(folder, 0o777); err != nil {
@@ -231,33 +208,4 @@ func rename(enums []*protogen.Enum, messages []*protogen.Message, prefix string)
 		}
 		rename(message.Enums, message.Messages, prefix)
 	}
-}
-
-// forward gives the client's types the names that they have in the .proto, and registers them with the others.
-func (s source) forward(out *protogen.GeneratedFile, shown *protogen.File) {
-	name := func(ident protogen.GoIdent) string { return strings.TrimPrefix(ident.GoName, s.prefix) }
-	register := protogen.GoImportPath("google.golang.org/protobuf/reflect/protoregistry")
-	for _, message := range shown.Messages {
-		out.P("type ", name(message.GoIdent), " = ", message.GoIdent)
-	}
-	for _, enum := range shown.Enums {
-		out.P("type ", name(enum.GoIdent), " = ", enum.GoIdent)
-		numbers, values := "", ""
-		for _, value := range enum.Values {
-			out.P("const ", name(value.GoIdent), " ", enum.GoIdent, " = ", value.Desc.Number())
-			numbers += fmt.Sprintf("%d: %q,\n", value.Desc.Number(), value.Desc.Name())
-			values += fmt.Sprintf("%q: %d,\n", value.Desc.Name(), value.Desc.Number())
-		}
-		out.P("var ", name(enum.GoIdent), "_name = map[int32]string{\n", numbers, "}")
-		out.P("var ", name(enum.GoIdent), "_value = map[string]int32{\n", values, "}")
-	}
-	out.P("func init() {")
-	out.P(register.Ident("GlobalFiles"), ".RegisterFile((*", shown.Messages[0].GoIdent, ")(nil).ProtoReflect().Descriptor().ParentFile())")
-	for _, message := range shown.Messages {
-		out.P(register.Ident("GlobalTypes"), ".RegisterMessage((*", message.GoIdent, ")(nil).ProtoReflect().Type())")
-	}
-	for _, enum := range shown.Enums {
-		out.P(register.Ident("GlobalTypes"), ".RegisterEnum(", enum.GoIdent, "(0).Type())")
-	}
-	out.P("}")
 }
