@@ -18,6 +18,9 @@ import (
 
 const modulePath = "mcomp.internal/mcomp.git/clients/go"
 
+// unoptimized is a flag for builds that cannot take the client from the build cache, because its path differs.
+const unoptimized = "-gcflags=mcomp...=-N -l -dwarf=false"
+
 // A project is a directory in which go builds a user's program, without network access.
 type project struct {
 	*testing.T
@@ -71,11 +74,13 @@ func (p *project) module(name, goMod, code string) {
 	}
 }
 
-// build checks a module as its author would.
+// check checks a module as its author would. With -short it omits vet, which analyzes all dependencies again.
 func (p *project) check(name string) {
 	p.Helper()
 	p.run(name, "go", "mod", "tidy")
-	p.run(name, "go", "vet", "./...")
+	if !testing.Short() {
+		p.run(name, "go", "vet", "./...")
+	}
 }
 
 // publish commits the module's files to a local repository, and redirects git to it for the host in the module path.
@@ -101,6 +106,14 @@ func (p *project) publish() {
 	}
 }
 
+// cachedDependencies returns replace directives that keep the client's dependencies in their usual directories. They
+// would be compiled again in the private module cache that publish sets up. Call it before publish.
+func (p *project) cachedDependencies() string {
+	here, _ := os.Getwd()
+	return p.run(here, "go", "list", "-mod=readonly", "-m", "-f", `replace {{.Path}} => {{printf "%q" .Dir}}`,
+		"github.com/klauspost/compress", "google.golang.org/protobuf")
+}
+
 // readmeProgram returns the first program in the README.
 func readmeProgram(t *testing.T) string {
 	text, err := os.ReadFile("README.md")
@@ -112,26 +125,28 @@ func readmeProgram(t *testing.T) string {
 	return "package main" + program
 }
 
-// A program uses the client both directly and through a library. Neither has a replace directive: the client is fetched with git.
+// A program uses the client both directly and through a library. Neither replaces the client: it is fetched with git.
 func TestFromGit(t *testing.T) {
 	p := newProject(t)
+	dependencies := p.cachedDependencies()
 	p.publish()
-	p.module("library", "require "+modulePath+" v0.1.0\n", "package library\nimport mcomp \""+modulePath+"\"\ntype Lock struct{ Grid *mcomp.Grid }\n")
+	p.module("library", "require "+modulePath+" v0.1.0\n"+dependencies,
+		"package library\nimport mcomp \""+modulePath+"\"\ntype Lock struct{ Grid *mcomp.Grid }\n")
 	p.check("library")
-	p.module("program", "require example.com/library v0.0.0\nreplace example.com/library => ../library\n",
+	p.module("program", "require example.com/library v0.0.0\nreplace example.com/library => ../library\n"+dependencies,
 		strings.Replace(readmeProgram(t), "import (", "import (\n_ \"example.com/library\"", 1))
 	p.check("program")
-	if out := p.run("program", "go", "run", "."); !strings.HasPrefix(out, "hello, visitor ") {
+	if out := p.run("program", "go", "run", unoptimized, "."); !strings.HasPrefix(out, "hello, visitor ") {
 		t.Error(out)
 	}
-	p.useSecuredGrid()
+	p.useSecuredGrid(dependencies)
 }
 
 // useSecuredGrid runs a program that is configured only by a connection string.
-func (p *project) useSecuredGrid() {
+func (p *project) useSecuredGrid(goMod string) {
 	code, err := os.ReadFile("testdata/secured.go")
 	check(p, err)
-	p.module("secured", "", string(code))
+	p.module("secured", goMod, string(code))
 	p.run("secured", "go", "get", modulePath+"@v0.1.0")
 	s, g := serveWith(p.T, `{"nodes": 2, "segment_size": "8MiB", "tls": true}`)
 	text := "mcomp://" + g.config.Nodes[1] + "/" + g.config.Grid + "?timeout=5min&connect_timeout=5min"
@@ -141,19 +156,8 @@ func (p *project) useSecuredGrid() {
 		p.env = append(p.env, variable+"=")
 	}
 	p.env = append(p.env, "MCOMP_CONFIG=")
-	if out := p.run("secured", "go", "run", ".", text); out != "all is well\n" {
+	if out := p.run("secured", "go", "run", unoptimized, ".", text); out != "all is well\n" {
 		p.Error(out)
-	}
-}
-
-// The client can be used from a local directory, under its module path.
-func TestFromFolder(t *testing.T) {
-	here, _ := os.Getwd()
-	p := newProject(t)
-	p.module("program", "require "+modulePath+" v0.1.0\nreplace "+modulePath+" => "+here+"\n", readmeProgram(t))
-	p.check("program")
-	if out := p.run("program", "go", "run", "."); !strings.HasPrefix(out, "hello, visitor ") {
-		t.Error(out)
 	}
 }
 
@@ -181,15 +185,21 @@ func Describe(status *mcomppb.StatusResult, header *snapshotpb.Header) (string, 
 	}
 	p.module("program", "require (\nmcomp v0.1.0\nexample.com/library v0.0.0\n)\nreplace example.com/library => ../library\n"+replace, string(code))
 	p.check("program")
-	p.run("program", "go", "mod", "vendor")
-	for _, mode := range []string{"mod", "vendor"} {
-		if out := p.run("program", "go", "run", "-mod="+mode, ".", here+"/../../test/compat/golden/snapshot-v1.mcsnap"); out != "all is well\n" {
+	modes := []string{"mod"}
+	if !testing.Short() {
+		p.run("program", "go", "mod", "vendor")
+		modes = append(modes, "vendor")
+	}
+	for _, mode := range modes {
+		out := p.run("program", "go", "run", unoptimized, "-mod="+mode, ".", here+"/../../test/compat/golden/snapshot-v1.mcsnap")
+		if out != "all is well\n" {
 			t.Error(out)
 		}
 	}
 }
 
 // A program may define messages with the same names as the client's, for example from a copy of proto/*.proto.
+// This one uses the client from a local directory.
 func TestOwnMessages(t *testing.T) {
 	here, _ := os.Getwd()
 	p := newProject(t)
@@ -207,7 +217,7 @@ func TestOwnMessages(t *testing.T) {
 // The examples are a separate package because they import the client by its module path, which would break "go mod tidy" in programs that use another path.
 func TestExamples(t *testing.T) {
 	s, _ := serve(t, 3, "2MiB")
-	command := exec.Command("go", "test", "-count=1", "-v", "./examples")
+	command := exec.Command("go", "test", "-count=1", "-vet=off", "-v", "./examples")
 	command.Env = append(os.Environ(), "MCOMP_EXAMPLES=1", "MCOMP_CONFIG="+s.Config)
 	out, err := command.CombinedOutput()
 	if err != nil || strings.Count(string(out), "--- PASS: Example") < 5 {

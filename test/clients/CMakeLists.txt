@@ -48,8 +48,7 @@ set(python_waits test_array test_interrupts test_pair test_snapshots) # for half
 mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_django ${python_waits})
 mcomp_client_test(python-waits python ${MCOMP_PYTHON} tests ${python_waits})
 mcomp_client_test(python-django python ${MCOMP_PYTHON} tests test_django)
-mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package)
-mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
+mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package.Package)
 mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)
 mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run)
 mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package plugins)
@@ -58,10 +57,17 @@ mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run t
 set(go_test go test -count=1 -timeout=1700s)
 mcomp_client_test(go go ${go_test} -race -vet=off .)
 # Tests that only run Go's tools, or have one goroutine, are built without the race detector, for which all their dependencies would be compiled again.
-# Their files have the constraint !race. This run also builds and vets all packages.
-mcomp_client_test(go-install go ${go_test}
-  -run "^Test(FromGit|FromFolder|OldPath|OwnMessages|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" ./...)
-mcomp_client_test(go-otel go ${go_test} ./otelmcomp)
+# Their files have the constraint !race. They use the default compiler flags, and so share Go's build cache with scripts/lint and the other tests.
+mcomp_client_test(go-install go ${go_test} -vet=off -short
+  -run "^Test(FromGit|OldPath|OwnMessages|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" .)
+mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
+
+# These build or analyze a whole client again. The one for Go also vets all packages.
+mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath)$" ./...)
+mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
+mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.OtherSystems)
+mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
+set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages APPEND PROPERTY LABELS long)
 
 # Stock gRPC clients. Those that take minutes to build run only in `scripts/test long`.
 foreach(language Python Go Java Rust Grpcurl)

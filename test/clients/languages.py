@@ -28,7 +28,7 @@ def programs(name: str) -> dict[str, list[str]]:
     if os.path.exists(os.path.join(here, "main.go")):
         os.makedirs(os.path.dirname(in_go), exist_ok=True)
         one_at_a_time = ["flock", os.path.join(BUILD, "clients", "go.lock")]  # concurrent builds would each compile the packages that they share
-        subprocess.run([*one_at_a_time, "go", "build", "-o", in_go, f"./{name}"], cwd=os.path.dirname(here), check=True)
+        subprocess.run([*one_at_a_time, "go", "build", "-ldflags=-s -w", "-o", in_go, f"./{name}"], cwd=os.path.dirname(here), check=True)
         found["go"] = [in_go]
     return found
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The package can be installed and type-checked, and its messages are those of proto/."""
 import email
+import os
 import pathlib
 import re
 import shutil
@@ -100,13 +101,13 @@ def pythons():
     names = [shutil.which(f"python3.{minor}") for minor in range(9, 30)]
     found = {}
     for name in [sys.executable, *filter(None, names), *pathlib.Path.home().glob(".pyenv/versions/3.*/bin/python3")]:
-        done = subprocess.run([name, "-c", "import ensurepip, sys, venv; print(*sys.version_info[:2])"], capture_output=True, text=True, check=False)
+        done = subprocess.run([name, "-c", "import pip, sys, venv; print(*sys.version_info[:2])"], capture_output=True, text=True, check=False)
         if done.returncode == 0:
             found.setdefault(tuple(map(int, done.stdout.split())), name)
     return [found[version] for version in sorted(found) if version >= (3, 9)]
 
 
-class Package(unittest.TestCase):
+class PackageCase(unittest.TestCase):
     def setUp(self):
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-python-")))
 
@@ -128,12 +129,14 @@ class Package(unittest.TestCase):
         run(*git, "commit", "--quiet", "--message", "all")
         return top
 
+
+class Package(PackageCase):
     def environment(self, python, *packages):
         """Its Python, with these packages and what they need, and nothing of the system's."""
         place = self.folder / f"venv-{len(list(self.folder.iterdir()))}"
-        run(python, "-m", "venv", place)
-        if packages:
-            run(place / "bin/python", "-m", "pip", "install", "--quiet", *packages)
+        run(python, "-m", "venv", "--without-pip", place)
+        (target,) = place.glob("lib/*/site-packages")
+        run(python, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check", "--target", target, *packages)
         return place / "bin/python"
 
     def use(self, python, config):
@@ -150,13 +153,12 @@ class Package(unittest.TestCase):
         with real.Grid(nodes=2, segment_size="64KiB") as servers:
             python = self.environment(oldest, address, f"protobuf=={lowest}.0")
             self.assertEqual(self.use(python, servers.config), f"{lowest}.0")
-            python = self.environment(newest)
             dist = self.folder / "dist"
             run(sys.executable, "-c", f"from setuptools.build_meta import build_sdist; build_sdist({str(dist)!r})", cwd=self.sources() / "clients/python")
-            run(python, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", dist, *dist.iterdir())
+            run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--wheel-dir", dist, *dist.iterdir())
             (wheel,) = dist.glob("*.whl")
             self.check_wheel(wheel)
-            run(python, "-m", "pip", "install", "--quiet", f"{wheel}[numpy,snapshot,otel]", "opentelemetry-sdk")
+            python = self.environment(newest, f"{wheel}[numpy,snapshot,otel]", "opentelemetry-sdk")
             self.use(python, servers.config)
             run(python, "-I", "-c", TRACED, servers.config, cwd=self.folder)
         path = VECTORS / "snapshot" / "one_page.mcsnap"
@@ -169,22 +171,11 @@ class Package(unittest.TestCase):
             about = email.message_from_bytes(file.read(next(name for name in names if name.endswith("/METADATA"))))
         wanted = {path.relative_to(PACKAGE).as_posix() for path in (PACKAGE / "mcomp").rglob("*") if path.is_file() and path.parent.name != "__pycache__"}
         self.assertEqual({name for name in names if name.startswith("mcomp/")}, wanted)
+        self.assertIn("mcomp/py.typed", names)
         self.assertTrue(any(name.endswith("/LICENSE") for name in names), names)
         self.assertEqual((about["Name"], about["Version"], about["Description-Content-Type"]), ("mcomp", mcomp.__version__, "text/markdown"))
         self.assertIn("License :: OSI Approved :: Apache Software License", about.get_all("Classifier"))
         self.assertEqual(about.get_payload(decode=True).decode().strip(), (PACKAGE / "README.md").read_text(encoding="utf-8").strip())
-
-    def test_pip_installs_it_without_a_registry(self):
-        """With the packages of the distribution, and typed for programs that use it."""
-        python = self.folder / "venv" / "bin" / "python"
-        run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", self.folder / "venv")
-        run(python, "-m", "pip", "install", "--no-index", "--no-deps", "--no-build-isolation", self.sources() / "clients/python")
-        program = "import mcomp.aio, mcomp._arrays.array; print(mcomp.__file__, mcomp.__version__)"
-        found = run(python, "-c", program, cwd=self.folder)
-        self.assertTrue(found.startswith(str(self.folder / "venv")), found)
-        if shutil.which("mypy"):
-            (self.folder / "typed.py").write_text(TYPED)
-            self.assertIn("Success", run("mypy", "--strict", "--python-executable", python, "--cache-dir", self.folder / "cache", "typed.py", cwd=self.folder))
 
     def test_importing_is_cheap(self):
         """What asyncio and numpy are needed for is there without an import of its own, and loaded when it is used."""
@@ -193,12 +184,11 @@ class Package(unittest.TestCase):
         run(sys.executable, "-c", program, cwd=PACKAGE)
 
     def test_types(self):
-        """Also for other systems: the declarations of Python's library say what each of them has."""
+        """Checks the package, and a program that uses it."""
         if not shutil.which("mypy"):
             self.skipTest("needs mypy")
-        for system in "linux", "darwin", "win32":
-            with self.subTest(system):
-                self.assertIn("Success", run("mypy", "--platform", system, "--cache-dir", self.folder / system, cwd=PACKAGE))
+        (self.folder / "typed.py").write_text(TYPED)
+        self.assertIn("Success", run("mypy", "--cache-dir", os.devnull, "mcomp", self.folder / "typed.py", cwd=PACKAGE))
 
     def test_messages_are_those_of_the_protocol(self):
         if not shutil.which("protoc"):
@@ -210,6 +200,28 @@ class Package(unittest.TestCase):
 
     def test_version_is_that_of_the_project(self):
         self.assertEqual(re.search(r"mcomp VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())[1], mcomp.__version__)
+
+
+class OtherSystems(PackageCase):
+    def test_pip_installs_it_without_a_registry(self):
+        """With the packages of the distribution, and typed for programs that use it."""
+        python = self.folder / "venv" / "bin" / "python"
+        run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", self.folder / "venv")
+        run(python, "-m", "pip", "install", "--no-compile", "--no-index", "--no-deps", "--no-build-isolation", self.sources() / "clients/python")
+        program = "import mcomp.aio, mcomp._arrays.array; print(mcomp.__file__, mcomp.__version__)"
+        found = run(python, "-c", program, cwd=self.folder)
+        self.assertTrue(found.startswith(str(self.folder / "venv")), found)
+        if shutil.which("mypy"):
+            (self.folder / "typed.py").write_text(TYPED)
+            self.assertIn("Success", run("mypy", "--strict", "--python-executable", python, "--cache-dir", os.devnull, "typed.py", cwd=self.folder))
+
+    def test_types(self):
+        """Also for other systems: the declarations of Python's library say what each of them has."""
+        if not shutil.which("mypy"):
+            self.skipTest("needs mypy")
+        for system in "darwin", "win32":
+            with self.subTest(system):
+                self.assertIn("Success", run("mypy", "--platform", system, "--cache-dir", os.devnull, cwd=PACKAGE))
 
 
 if __name__ == "__main__":

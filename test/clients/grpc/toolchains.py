@@ -39,7 +39,7 @@ def build_python():
 def build_go(name="driver"):
     path = BUILD / "grpc/go" / name
     path.parent.mkdir(parents=True, exist_ok=True)
-    for command in (["./generate"], ["go", "build", "-o", path, f"./{name}"]):
+    for command in (["./generate"], ["go", "build", "-ldflags=-s -w", "-o", path, f"./{name}"]):
         subprocess.run(["flock", BUILD / "go.lock", *command], cwd=HERE / "go", check=True)
     return {name: [path]}
 
