@@ -15,7 +15,7 @@ from lib import case
 from lib.grid import Grid
 from lib.pairs import Pairs
 from lib.replicated import ReplicatedGrid
-from lib.stalls import Late, assert_answered, with_timeout_option
+from lib.stalls import Late, assert_answered, timing, with_timeout_option
 from lib.waiting import PATIENCE, idle, wait_until
 
 MADV_COLLAPSE = 25  # of Linux 6.1
@@ -34,6 +34,10 @@ class Doctor(unittest.TestCase):
         """Like findings(), but raises Late if a node that is not dead missed the timeout."""
         code, found = self.findings(grid, time_out=time_out)
         assert_answered("\n".join(text for findings in found.values() for _, text in findings))
+        with timing():  # the live nodes probe each other within the same timeout
+            self.assertEqual([text for state, text in found.get("network", ()) if state == "bad" and "refused" not in text], [])
+        if "memory" not in found or "clocks" not in found:  # doctor omits a check whose request timed out
+            raise Late(f"only these checks were made: {list(found)}")
         for _, text in found["servers"]:
             if set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
                 raise Late(text)

@@ -159,6 +159,7 @@ class SomeThere(unittest.TestCase):
                 self.assertEqual(done.returncode, 4)
                 with timing():  # only the first error is shown
                     self.assertNotRegex(done.stderr, r"unknown  |not done  (?!0x400000 to 0x7fffff)", "a live node has not answered")
+                    self.assertIn("0xbfffff", done.stderr, "the timeout expired before the last piece was sent")
                 self.assertEqual(done.stderr.splitlines()[1:], ["  done      0x0 to 0x3fffff (4 MiB)", "  not done  0x400000 to 0x7fffff (4 MiB)",
                                                                 "  done      0x800000 to 0xbfffff (4 MiB)"])
             with_timeout_option(self, check, 1)
