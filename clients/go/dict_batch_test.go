@@ -122,7 +122,9 @@ func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, d := patient(t), g.Dict("d")
 	const writers = 100
-	for total := writers; ; total += writers { // an update that takes more than a second loses its turn, so a stall needs another round
+	total := 0
+	repeatIfStalled(t, 1000, func(int) error { // an update that takes more than a second loses its turn
+		total += writers
 		var calls atomic.Int64
 		concurrently(writers, func(int) {
 			var n int
@@ -131,13 +133,14 @@ func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
 			}
 		})
 		var n int
-		if _, err := d.Get(ctx, "n", &n); err != nil || n != total || total > 10*writers {
+		if _, err := d.Get(ctx, "n", &n); err != nil || n != total {
 			t.Fatal(n, calls.Load(), err)
 		}
-		if calls.Load() == writers {
-			return
+		if calls.Load() != writers {
+			return fmt.Errorf("%d updates took %d calls", writers, calls.Load())
 		}
-	}
+		return nil
+	})
 }
 
 func TestUpdate(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -18,12 +17,13 @@ type pairStep struct {
 	Open      bool
 	Connect   *int
 	Host      []any
-	Ok        any
+	Ok        *float64
 	Call      string
 	Before    string
 	Meanwhile [][]any
 	TimeoutMs int `json:"timeout_ms"`
 	Error     []string
+	Late      []string
 	Unknown   bool
 	Contains  []string
 }
@@ -67,6 +67,14 @@ func (s *pairStep) checkResult(err error) bool {
 	return right
 }
 
+// isLate reports whether a stall can explain the call's unexpected outcome.
+func (s *pairStep) isLate(err error) bool {
+	if err == nil {
+		return len(s.Late) > 0 && s.Late[0] == "OK"
+	}
+	return (&pairStep{Error: s.Late, Unknown: s.Unknown}).checkResult(err)
+}
+
 // TestPair tests nodes with two server processes, one of which is serving.
 func TestPair(t *testing.T) {
 	t.Setenv("MCOMP_CA", "") // this node does not use TLS
@@ -79,9 +87,9 @@ func TestPair(t *testing.T) {
 		Config    string
 		Addresses []string
 		Cases     []struct {
-			Name  string
-			Tries int
-			Steps []pairStep
+			Name     string
+			MarginMs int `json:"margin_ms"`
+			Steps    []pairStep
 		}
 	}
 	if err := h.answers.Decode(&told); err != nil {
@@ -98,7 +106,7 @@ func TestPair(t *testing.T) {
 		}
 		return answer.Ok
 	}
-	try := func(t *testing.T, steps []pairStep) error {
+	try := func(t *testing.T, steps []pairStep) (late error) {
 		host(t, "reset")
 		var g *Grid
 		for _, step := range steps {
@@ -109,12 +117,16 @@ func TestPair(t *testing.T) {
 			case step.Connect != nil:
 				var err error
 				if g, err = Connect(patient(t), told.Addresses[*step.Connect]); err != nil {
-					return err
+					t.Fatal(err)
 				}
 				defer g.Close()
 			case step.Host != nil:
-				if found := host(t, step.Host...); step.Ok != nil && !reflect.DeepEqual(found, step.Ok) {
-					return fmt.Errorf("%v: %v, want %v", step.Host, found, step.Ok)
+				if found := host(t, step.Host...); step.Ok != nil && found != *step.Ok {
+					err := fmt.Errorf("%v: %v, want %v", step.Host, found, *step.Ok)
+					if found.(float64) < *step.Ok {
+						t.Fatal(err)
+					}
+					return err
 				}
 			default:
 				ctx := patient(t)
@@ -128,7 +140,10 @@ func TestPair(t *testing.T) {
 					host(t, command...)
 				}
 				if err := <-done; !step.checkResult(err) {
-					return fmt.Errorf("%+v: %v", step, err)
+					if !step.isLate(err) {
+						t.Fatalf("%+v: %v", step, err)
+					}
+					return fmt.Errorf("%s: %v", step.Call, err)
 				}
 			}
 		}
@@ -136,13 +151,7 @@ func TestPair(t *testing.T) {
 	}
 	for _, c := range told.Cases {
 		t.Run(c.Name, func(t *testing.T) {
-			err := try(t, c.Steps)
-			for i := 1; err != nil && i < c.Tries; i++ {
-				err = try(t, c.Steps)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			repeatIfStalled(t, c.MarginMs, func(int) error { return try(t, c.Steps) })
 		})
 	}
 }

@@ -157,6 +157,9 @@ func plain(value any) any {
 	return value
 }
 
+// timedOut starts the result of check if a call with a short timeout expired in an unexpected way.
+const timedOut = "timed out: "
+
 // check makes a call, and tells what is not as it should be.
 func (c *playCall) check(g *Grid, err error, scale int) (wrong string) {
 	limit := patience
@@ -191,20 +194,25 @@ func (c *playCall) check(g *Grid, err error, scale int) (wrong string) {
 		fits = fits && strings.Contains(err.Error(), word)
 	}
 	if !fits {
-		return fmt.Sprintf("%s: %v, %v (%v, unchanged: %v); want %v", c.Op, result, err, failure.Status, failure.Unchanged(), c.Outcome)
+		if c.TimeoutMs > 0 && (failure.Status == DeadlineExceeded || failure.Status == Unavailable || failure.Status == Aborted) {
+			wrong = timedOut
+		}
+		return wrong + fmt.Sprintf("%s: %v, %v (%v, unchanged: %v); want %v", c.Op, result, err, failure.Status, failure.Unchanged(), c.Outcome)
 	}
 	return ""
 }
 
-// play makes the calls of a case, and returns what is wrong.
-func (c *play) play(t *testing.T, player *helper, scale int) (wrong []string) {
+// play makes the calls of a case, as an attempt of repeatIfStalled.
+func (c *play) play(t *testing.T, player *helper, scale int) (late error) {
+	var wrong []string
 	var told struct {
 		Config      string
 		Environment map[string]string
 		Problems    []string
+		Unfinished  bool
 	}
 	if err := player.ask(c.Name, &told); err != nil {
-		return []string{"the player has ended: " + err.Error()}
+		t.Fatal("the player has ended:", err)
 	}
 	for name, value := range told.Environment {
 		t.Setenv(name, value)
@@ -231,14 +239,28 @@ func (c *play) play(t *testing.T, player *helper, scale int) (wrong []string) {
 				wrong = append(wrong, answer)
 			}
 		}
+		if len(wrong) > 0 {
+			break
+		}
 	}
 	if err == nil {
 		g.Close()
 	}
 	if err := player.ask("over", &told); err != nil {
-		return append(wrong, "the player has ended: "+err.Error())
+		t.Fatal(wrong, "the player has ended:", err)
 	}
-	return append(wrong, told.Problems...)
+	isLate := told.Unfinished
+	for _, one := range wrong {
+		isLate = isLate && strings.HasPrefix(one, timedOut)
+	}
+	problems := strings.Join(append(wrong, told.Problems...), "\n")
+	if isLate {
+		return errors.New(problems)
+	}
+	if problems != "" {
+		t.Error(problems)
+	}
+	return nil
 }
 
 func TestPlayVectors(t *testing.T) { playVectors(t, abilities) }
@@ -251,22 +273,18 @@ func playVectors(t *testing.T, abilities string, options ...string) {
 			t.Fatal(err)
 		}
 		for _, c := range load[play](t, file) {
-			able, timeouts := true, false
+			able, marginMs := true, 0
 			for _, need := range c.Needs {
 				able = able && strings.Contains(" "+abilities+" ", " "+need+" ")
-				timeouts = timeouts || need == "timeouts"
+				if need == "timeouts" {
+					marginMs = 300
+				}
 			}
 			if !able {
 				continue
 			}
 			t.Run(c.Name, func(t *testing.T) {
-				wrong := c.play(t, player, 1)
-				for scale := 2; len(wrong) > 0 && timeouts && scale <= 64; scale *= 2 { // a slow machine is no defect
-					wrong = c.play(t, player, scale)
-				}
-				for _, one := range wrong {
-					t.Error(one)
-				}
+				repeatIfStalled(t, marginMs, func(scale int) error { return c.play(t, player, scale) })
 			})
 		}
 		if err := player.end(); err != nil {

@@ -19,7 +19,7 @@ Simulates a node with two server processes (copies = 2), and provides failover t
     ["await", P, OP, N]    wait until P has received N requests of type OP ("hello", "status", "execute" ...)
     ["count", P, OP]       RESULT is the number of OP requests that P has received
 
-A case has a "name", a description in "about", the number of "tries" of which one must pass, and "steps":
+A case has a "name", a description in "about", "margin_ms" and "steps":
 
     {"open": true}                     create a client, which is closed at the end of the case
     {"connect": P}                     create a client that knows only P's address, from "addresses" in the first line
@@ -30,6 +30,9 @@ A case has a "name", a description in "about", the number of "tries" of which on
 
 A call succeeds, or has an "error": a list of acceptable statuses, "unknown": true if it may have taken effect, and words that its message "contains".
 Commands in "meanwhile" are sent while the call is in flight. "timeout_ms" sets its timeout, which is otherwise several minutes.
+
+If "margin_ms" is not 0, a stall of that length can make the case fail in two ways: a count is too high, or a call ends with a status that its step
+lists in "late". Only then may stall_host.py repeat the case.
 """
 import contextlib
 import json
@@ -46,6 +49,7 @@ from lib.wire import STATUS, decode, encode, frame, take_varint  # noqa: E402
 K = 65536
 LANES, COMMITTED, NO_SESSION = 16, 1, 4
 SLOW_S = 2
+HEAD_START_MS = 100  # a client that connects tries the other process after this time
 ADD = {"call": "add"}
 
 
@@ -85,7 +89,8 @@ CASES = [
     ("frozen_for_a_moment", "A silent process speaks again: nothing has happened, and the connection is the same.",
      [{"open": True}, add(0), host("freeze", 0), add(1, ("await", 1, "hello", 2), ("thaw", 0)), add(2), host("count", 0, "hello", ok=1)]),
     ("frozen_short_time_outs", "Calls that end sooner than anybody looks for the other process find it together.",
-     [{"open": True}, add(0), host("freeze", 0), host("serve", 1), {"call": "read", "timeout_ms": 100, "error": ["DEADLINE_EXCEEDED", "UNAVAILABLE"]}, add(1)]),
+     [{"open": True}, add(0), host("freeze", 0), host("serve", 1),
+      {"call": "read", "timeout_ms": 100, "error": ["DEADLINE_EXCEEDED", "UNAVAILABLE"], "late": ["OK"]}, add(1)]),
     ("slow", "An answer that takes its time, while the process gives signs of life: the other one is not asked.",
      [{"open": True}, add(0), host("slow", 0), add(1), host("count", 1, "hello", ok=0), host("count", 0, "hello", ok=1)]),
     ("changed_in_order", "The process that serves refuses to begin anything, as its partner is to take over.",
@@ -97,14 +102,15 @@ CASES = [
      [{"open": True}, add(0), host("hold", 0), add(1, ("await", 0, "execute", 2), ("serve", 1)), add(2)]),
     ("neither", "None of the two serves: the error says why of both.",
      [{"open": True}, add(0), host("kill", 0),
-      {"call": "read", "timeout_ms": 1500, "error": ["UNAVAILABLE"], "contains": ["ADDRESS0", "ADDRESS1", "the other process"]}, host("serve", 1), add(1)]),
+      {"call": "read", "timeout_ms": 1500, "error": ["UNAVAILABLE"], "contains": ["ADDRESS0", "ADDRESS1", "the other process"],
+       "late": ["UNAVAILABLE", "DEADLINE_EXCEEDED"]}, host("serve", 1), add(1)]),
 ]
 
 
 def describe_case(name, about, steps):
-    """A stall of the machine rightly makes a client open more connections, and lets a short timeout expire. Cases that check these get several tries."""
+    """A stall of the machine rightly makes a client open more connections, and lets a short timeout expire."""
     depends_on_time = any("timeout_ms" in step or step.get("host", [""])[0] == "count" for step in steps)
-    return {"name": name, "about": about, "tries": 7 if depends_on_time else 1, "steps": steps}
+    return {"name": name, "about": about, "margin_ms": HEAD_START_MS if depends_on_time else 0, "steps": steps}
 
 
 class Node:

@@ -6,6 +6,7 @@ import {resolve} from "node:path";
 import {test} from "node:test";
 import {promisify} from "node:util";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const WORDS = 20, TASKS = 200, MIB = 1 << 20;
 
@@ -27,14 +28,13 @@ test("contended transactions all commit, from one process or several", () => Tes
             {cwd: resolve(__dirname, "..", ".."), timeout: PATIENCE});
     const countBusy = async () => (await Promise.all([0, 1, 2].map((node) => grid.nodeStatus(node))))
         .reduce((sum, {transactionsAbortedBusy}) => sum + Number(transactionsAbortedBusy), 0);
-    for (let tries = 1; ; tries++) { // line locks expire after a second, so a stalled node causes conflicts
+    await repeatIfStalled("contended transactions", 1000, async () => { // line locks expire after a second, so a stalled node causes conflicts
         const before = await countBusy();
         await run(TASKS);
         const busy = await countBusy() - before;
-        if (busy <= TASKS * 5 / 10)
-            break;
-        assert.ok(tries < 7, `1000 transactions of one client were in each other's way ${busy} times`);
-    }
+        if (busy > TASKS * 5 / 10)
+            throw new Late(`1000 transactions of one client were in each other's way ${busy} times`);
+    });
     await Promise.all([run(TASKS / 5), run(TASKS / 5)]);
     let sum = 0n;
     for (let i = 0; i < WORDS; i++)

@@ -11,6 +11,7 @@ import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
 import {QueueStore} from "../src/structures/queue_store.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
 const USERS = {worker: `names = "blocked-*"  quota = "all"`};
@@ -239,9 +240,10 @@ describe("job queues", () => {
                 if (tls)
                     await servers.actAs("worker");
                 for (const isInFlight of [false, true]) {
-                    let leaseMs = 1000;
-                    while (!await keepsWhileBlocked(grid, servers.config, leaseMs, isInFlight))
-                        assert.ok((leaseMs *= 2) < 30000); // a slow machine needs a longer lease
+                    await repeatIfStalled("job of a blocked worker", 500, async (scale) => {
+                        if (!await keepsWhileBlocked(grid, servers.config, 1000 * scale, isInFlight))
+                            throw new Late("the lease has expired");
+                    });
                 }
             }));
     }

@@ -9,8 +9,10 @@ import {createInterface} from "node:readline";
 import {test} from "node:test";
 import {type Grid, loadConfig, type LockState} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20;
+const RECLAIM_MS = 5000; // a restarted node keeps a lock for its holder this long
 
 /** Waits until the lock's state satisfies the predicate, and returns that state. */
 async function waitForState(grid: Grid, target: string | number, predicate: (state: LockState) => boolean): Promise<LockState> {
@@ -29,7 +31,8 @@ async function untilWaiting(grid: Grid, target: string, count: number): Promise<
 /** Two clients increment a counter under a lock while the lock's server is killed. */
 async function testMutualExclusion(servers: TestGrid, grids: readonly Grid[]): Promise<void> {
     const target = await grids[0]!.findLock("counter.lock"), node = Number(target / BigInt(MIB)), counter = MIB + 4096;
-    let rounds = 0;
+    let rounds = 0, committed = 0n, lost = 0;
+    await grids[0]!.write(counter, Buffer.alloc(8));
     await Promise.all([0, 1, 2, 3, 4, 5].map(async (i) => {
         const grid = grids[i % 2]!;
         for (let j = 0; j < 10; j++) {
@@ -39,13 +42,21 @@ async function testMutualExclusion(servers: TestGrid, grids: readonly Grid[]): P
                 await servers.do("start", node);
             }
             const seen = (await grid.read(counter, 8)).readBigUInt64LE();
-            assert.ok((await grid.transaction().fence(lock).writeWord(counter, seen + 1n).commit()).committed);
-            assert.ok(lock.isHeld);
+            try {
+                assert.ok((await grid.transaction().fence(lock).writeWord(counter, seen + 1n).commit()).committed);
+                committed++;
+                lost += Number(!lock.isHeld);
+            } catch (error) {
+                assert.match(String(error), /the lock at \w+ is lost/);
+                lost++;
+            }
             lock.release();
             assert.ok(!lock.isHeld);
         }
     }));
-    assert.equal(await grids[0]!.fetchAdd(counter, 0), 60n);
+    assert.equal(await grids[0]!.fetchAdd(counter, 0), committed);
+    if (lost > 0)
+        throw new Late("a holder did not reclaim its lock in time");
 }
 
 const HOLDER_PROGRAM = `const {Grid} = require("mcomp");
@@ -127,18 +138,19 @@ async function testReconnect(servers: TestGrid, [grid]: readonly Grid[]): Promis
     await once(relay, "listening");
     const nodes = [{host: "127.0.0.1", port: (relay.address() as AddressInfo).port}, ...config.nodes.slice(1)];
     const own = await servers.open({config: {...config, nodes}});
-    for (let isKept = false, tries = 0; !isKept;) { // retry, because a slow machine may miss that second
-        assert.ok(++tries <= 10, "each time it was lost");
+    await repeatIfStalled("lock on an idle connection", 1000, async () => {
         const lock = await own.lock(8192, {name: "first", leaseMs: 30000}), cancel = new AbortController();
         const next = grid!.lock(8192, {signal: cancel.signal}).then((taken) => taken.release(), () => {}), again = once(relay, "connection");
         sockets.forEach((socket) => socket.destroy());
         await again;
         const state = await waitForState(grid!, 8192, ({unclaimed}) => unclaimed === 0);
-        isKept = state.holders[0]?.name === "first" && lock.isHeld;
+        const isKept = state.holders[0]?.name === "first" && lock.isHeld;
         lock.release();
         cancel.abort();
         await next;
-    }
+        if (!isKept)
+            throw new Late("the holder did not reconnect within a second");
+    });
     await own.close();
     relay.close();
 }
@@ -156,9 +168,12 @@ async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[]): Prom
     }
     await servers.do("kill", 0);
     await servers.do("start", 0);
-    while ((await waitForState(grid!, 16384, () => true)).waiting !== 8);
+    while ((await waitForState(grid!, 16384, () => true)).waiting !== 8 && order.length === 0);
+    const isLost = order.length > 0;
     holder.release();
     await Promise.all(waiting);
+    if (isLost)
+        throw new Late("the holder did not reclaim its lock in time");
     assert.deepEqual(order, [0, 1, 2, 3, 4, 5, 6, 7]);
 }
 
@@ -191,12 +206,14 @@ async function testInvalidArguments([grid]: readonly Grid[]): Promise<void> {
 
 test("locks", (t) => TestGrid.withClient({nodes: 2}, async (grid, servers) => {
     const other = await servers.open(), grids = [grid, other];
-    await t.test("are mutually exclusive, even across a server crash", () => testMutualExclusion(servers, grids));
+    await t.test("are mutually exclusive, even across a server crash",
+        () => repeatIfStalled("mutual exclusion", RECLAIM_MS, () => testMutualExclusion(servers, grids)));
     await t.test("are released when their holder stops responding", () => testHolderFailure(servers, grids));
     await t.test("track group membership", () => testMembership(servers, grids));
     await t.test("are lost when the lock word is overwritten", () => testOverwrittenLock(servers, grids));
     await t.test("survive the loss of an idle connection", () => testReconnect(servers, grids));
-    await t.test("are granted in order, even after a server restart", () => testWaiterOrder(servers, grids));
+    await t.test("are granted in order, even after a server restart",
+        () => repeatIfStalled("order of waiters", RECLAIM_MS, () => testWaiterOrder(servers, grids)));
     await t.test("follow their name to a new address", () => testMovedLock(grids));
     await t.test("reject invalid addresses and options", () => testInvalidArguments(grids));
     await other.close();

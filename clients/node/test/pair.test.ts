@@ -4,13 +4,14 @@ import assert from "node:assert/strict";
 import {after, before, describe, test} from "node:test";
 import {Grid, McompError} from "../src/index.js";
 import {PATIENCE, Program} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 type Command = (string | number)[];
 interface Step {
-    open?: true; connect?: number; host?: Command; ok?: unknown; call?: "add" | "read" | "write"; before?: string; meanwhile?: Command[];
-    timeout_ms?: number; error?: string[]; unknown?: boolean; contains?: string[];
+    open?: true; connect?: number; host?: Command; ok?: number; call?: "add" | "read" | "write"; before?: string; meanwhile?: Command[];
+    timeout_ms?: number; error?: string[]; unknown?: boolean; contains?: string[]; late?: string[];
 }
-interface HostSetup { config: string; addresses: string[]; cases: {name: string; tries: number; steps: Step[]}[] }
+interface HostSetup { config: string; addresses: string[]; cases: {name: string; margin_ms: number; steps: Step[]}[] }
 
 const CALLS = {
     add: async (grid: Grid, timeoutMs: number) => `${await grid.fetchAdd(0, 1, {timeoutMs})}`,
@@ -43,11 +44,18 @@ describe("pairs", () => {
             assert.equal(found, value);
             return;
         }
-        assert.ok(error instanceof McompError, `${String(error)}`);
-        assert.ok(statuses.includes(error.status), error.message);
-        assert.equal(error.isOutcomeUnknown, unknown, error.message);
-        for (const word of contains)
-            assert.ok(error.message.includes(word), `"${error.message}" has no "${word}"`);
+        assert.ok(error === undefined || error instanceof McompError, String(error));
+        if (error)
+            assert.equal(error.isOutcomeUnknown, unknown, error.message);
+        const {status, message} = error ?? {status: "OK", message: ""};
+        if (!statuses.includes(status) || !contains.every((word) => message.includes(word)))
+            throw new (step.late?.includes(status) ? Late : Error)(`${status}: ${message}; expected ${String([...statuses, ...contains])}`);
+    }
+
+    async function runHostStep(step: Step): Promise<void> {
+        const found = await runCommand(step.host!) as number;
+        if (step.ok !== undefined && found !== step.ok)
+            throw new (found > step.ok ? Late : Error)(`${JSON.stringify(step)}: found ${found}`);
     }
 
     async function runCase(steps: readonly Step[]): Promise<void> {
@@ -60,7 +68,7 @@ describe("pairs", () => {
                 else if (step.connect !== undefined)
                     grid = await Grid.connect(setup.addresses[step.connect]!, {timeoutMs: PATIENCE});
                 else if (step.host)
-                    assert.deepEqual(await runCommand(step.host).then((found) => ("ok" in step ? found : undefined)), step.ok, JSON.stringify(step));
+                    await runHostStep(step);
                 else
                     await call(grid!, step);
             }
@@ -70,17 +78,7 @@ describe("pairs", () => {
     }
 
     test("cases", async (t) => {
-        for (const {name, tries, steps} of setup.cases) {
-            await t.test(name, async () => {
-                for (let i = 1; ; i++) {
-                    try {
-                        return await runCase(steps);
-                    } catch (error) {
-                        if (i === tries)
-                            throw error;
-                    }
-                }
-            });
-        }
+        for (const {name, margin_ms: marginMs, steps} of setup.cases)
+            await t.test(name, () => repeatIfStalled(`pairs ${name}`, marginMs, () => runCase(steps)));
     });
 });

@@ -6,6 +6,7 @@ import {after, before, describe, test} from "node:test";
 import {StatusResultSchema} from "../src/gen/mcomp_pb.js";
 import {Grid, McompError} from "../src/index.js";
 import {PATIENCE, Program, unhex, vectors} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const HAVE = ["adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "pipelining", "timeouts",
     "transactions", "takes_farewell", "retry_writes"];
@@ -81,8 +82,10 @@ async function check(grid: Grid, call: Call, scale: number): Promise<void> {
     }
     await assert.rejects(made, (error: unknown) => {
         assert.ok(error instanceof McompError, String(error));
-        assert.ok([status].flat().includes(error.status), `${error.status}, expected ${String(status)}: ${error.message}`);
-        assert.equal(error.isOutcomeUnknown ? "unknown" : "not_done", outcome ?? (error.isOutcomeUnknown ? "unknown" : "not_done"), error.message);
+        const found = error.isOutcomeUnknown ? "unknown" : "not_done";
+        const isTimeout = call.timeout_ms !== undefined && ["DEADLINE_EXCEEDED", "UNAVAILABLE", "ABORTED"].includes(error.status);
+        if (![status].flat().includes(error.status) || found !== (outcome ?? found))
+            throw new (isTimeout ? Late : Error)(`${error.status} (${found}), expected ${JSON.stringify(call.outcome)}: ${error.message}`);
         for (const word of contains)
             assert.ok(error.message.toLowerCase().includes(word.toLowerCase()), `"${error.message}" has no "${word}"`);
         return true;
@@ -94,14 +97,19 @@ async function play(player: Program, name: string, scale: number): Promise<void>
     const told = await player.hear() as {config: string; environment?: Record<string, string>; case: Play};
     Object.assign(process.env, told.environment);
     const grid = await Grid.open({config: told.config, connectTimeoutMs: PATIENCE, retryWrites: told.case.needs?.includes("retry_writes")});
+    const failures: unknown[] = [];
     try {
         for (const call of told.case.calls)
             await Promise.all((call.together ?? [call]).map((one) => check(grid, one, scale)));
-    } finally {
-        await grid.close();
-        player.say("over");
-        assert.deepEqual(await player.hear(), {problems: []});
+    } catch (error) {
+        failures.push(error);
     }
+    await grid.close();
+    player.say("over");
+    const {problems, unfinished} = await player.hear() as {problems: string[]; unfinished?: true};
+    if (unfinished && failures.every((error) => error instanceof Late))
+        throw new Late([...failures, ...problems].map(String).join("; "));
+    assert.deepEqual([...failures, ...problems], []);
 }
 
 const WITHOUT_WAITING = HAVE.filter((need) => need !== "timeouts");
@@ -113,17 +121,8 @@ for (const [file, have, ...options] of [["exchanges.json", HAVE], ["transactions
         before(() => { player = new Program("test/compat/vectors/player.py", `test/compat/vectors/${file}`, "-", ...options); });
         after(() => player.end());
         for (const {name, needs = []} of vectors<Play>(file).filter((one) => (one.needs ?? []).every((need) => have.includes(need)))) {
-            test(name, async () => {
-                const times = needs.includes("timeouts") ? 7 : 1; // a slow machine is no defect
-                for (let i = 0; ; i++) {
-                    try {
-                        return await play(player, name, 2 ** i);
-                    } catch (error) {
-                        if (i + 1 === times)
-                            throw error;
-                    }
-                }
-            });
+            const marginMs = needs.includes("timeouts") ? 300 : 0;
+            test(name, () => repeatIfStalled(`${file} ${name}`, marginMs, (scale) => play(player, name, scale)));
         }
     });
 }

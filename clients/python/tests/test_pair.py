@@ -2,7 +2,6 @@
 """Failover between the two server processes of a replicated node: runs the cases in test/clients/pair_host.py."""
 import asyncio
 import concurrent.futures
-import contextlib
 import json
 import subprocess
 import sys
@@ -12,6 +11,7 @@ from support import ROOT
 
 import mcomp
 import mcomp.aio
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S
 
 ADDRESS, BYTES_AT = 0, 64
@@ -94,20 +94,21 @@ class Pairs(unittest.TestCase):
             if "before" in step:
                 self.assertEqual(str(found), step["before"])
             return
-        with self.assertRaises(mcomp.Error) as caught:
-            future.result()
-        self.assertIn(caught.exception.status.name, step["error"])
-        self.assertEqual(bool(caught.exception.unknown), step.get("unknown", False), caught.exception)
-        for word in step.get("contains", []):
-            self.assertIn(word, str(caught.exception))
+        error = future.exception()
+        if error is not None:
+            self.assertIsInstance(error, mcomp.Error)
+            self.assertEqual(bool(error.unknown), step.get("unknown", False), error)
+        status = "OK" if error is None else error.status.name
+        if status not in step["error"] or not all(word in str(error) for word in step.get("contains", [])):
+            self.assertIn(status, step.get("late", []), f"{step}: {error}")
+            raise Late(f"{status}: {error}")
 
     def run_case(self, case, kind):
         """Runs one case with a client of the given class."""
-        for _ in range(case["tries"] - 1):
-            with contextlib.suppress(AssertionError):
-                self.try_case(case, kind)
-                return
-        self.try_case(case, kind)
+        if case["margin_ms"]:
+            repeat_if_stalled(f"{self.id()} {case['name']}", case["margin_ms"] / 1000, lambda _: self.try_case(case, kind))
+        else:
+            self.try_case(case, kind)
 
     def try_case(self, case, kind):
         client = None
@@ -118,6 +119,8 @@ class Pairs(unittest.TestCase):
                     client = kind(self.host.info["config"], self.host.info["addresses"][step["connect"]] if "connect" in step else None)
                 elif "host" in step:
                     found = self.host.send_command(step["host"])
+                    if "ok" in step and found > step["ok"]:
+                        raise Late(f"{step}: found {found}")
                     self.assertEqual(found, step.get("ok", found), step)
                 else:
                     self.call(client, step)

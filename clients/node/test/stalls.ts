@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+// Repeats a test case that missed a time limit, if test/clients/stall_host.py has measured a stall of the machine.
+import assert from "node:assert/strict";
+import {Program} from "./lib.js";
+
+/** A failure that a delay alone can cause, such as an unexpected timeout or an expired lease. */
+export class Late extends Error {}
+
+type Attempt = (scale: number) => Promise<void>;
+
+/** Runs the attempt, and repeats it if it throws Late during a stall. A margin of 0 allows no repeat. */
+export async function repeatIfStalled(name: string, marginMs: number, attempt: Attempt): Promise<void> {
+    if (marginMs === 0)
+        return attempt(1);
+    const host = new Program("test/clients/stall_host.py", `node ${name}`, String(marginMs));
+    try {
+        for (let reason = ""; ; host.say(JSON.stringify(reason))) {
+            const {scale, error} = await host.hear() as {scale: number; error?: string};
+            assert.equal(error, undefined, error);
+            if (scale > 1)
+                console.error(`repeating ${name} after a stall: ${reason}`);
+            try {
+                return await attempt(scale);
+            } catch (failure) {
+                if (!(failure instanceof Late))
+                    throw failure;
+                reason = failure.message;
+            }
+        }
+    } finally {
+        await host.end();
+    }
+}
