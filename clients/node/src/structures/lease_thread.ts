@@ -14,6 +14,7 @@ import type {PartLocation} from "./opener.js";
 import {type Message, NEVER, SLOT_WORDS, WORDS} from "./lease_thread/shared.js";
 
 const TABLE_SLOTS = 256; // slots per allocation
+const SHORT_LEASE_MS = 10000; // a shorter lease might expire while a busy machine initializes the codec
 const TARGET_REFRESH_MS = 10000; // after this time, the nodes' addresses and the certificate are sent to the thread again
 
 /** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
@@ -44,6 +45,7 @@ class LeaseThread {
     private lastId = 0n;
     private used = 0;
     private isRunning = false;
+    private isPreloaded = false;
     private readonly onExit = (code: number) => this.releaseAll(!isFailureCode(code));
 
     constructor() {
@@ -59,6 +61,13 @@ class LeaseThread {
             warn(error);
         }
         process.on("exit", this.onExit);
+    }
+
+    /** Makes the thread initialize its codec now, instead of before its first request. */
+    preload(): void {
+        if (!this.isPreloaded)
+            this.post({kind: "preload"});
+        this.isPreloaded = true;
     }
 
     allocate(): BigUint64Array {
@@ -130,7 +139,10 @@ export class LeaseSlot {
     private readonly thread = thread ??= new LeaseThread();
     private words: BigUint64Array | undefined = this.thread.allocate();
 
-    constructor(private readonly queue: SlotQueue) {}
+    constructor(private readonly queue: SlotQueue) {
+        if (queue.leaseMs < SHORT_LEASE_MS)
+            this.thread.preload();
+    }
 
     /** Records a take request that is being sent. Call postpone() afterwards. */
     setTake(location: PartLocation, {session, lane, generation, sequence}: TxnId): void {

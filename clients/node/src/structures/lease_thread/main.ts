@@ -25,6 +25,9 @@ function renewDue(): void {
 
 async function handleMessage(message: Message): Promise<void> {
     switch (message.kind) {
+        case "preload":
+            await loadRequests();
+            break;
         case "addSlots":
             tables.push(message.table);
             break;
