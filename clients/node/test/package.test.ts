@@ -52,7 +52,8 @@ describe("the package for npm", () => {
             "one.mts": `import {Grid} from "mcomp";\n${use}`,
             "two.cts": `import {Grid} from "mcomp";\nimport mcomp = require("mcomp");\nexport const open: Promise<Grid> = mcomp.Grid.open();\n`,
         });
-        const common = ["--noEmit", "--strict", "--target", "ES2022", "--lib", "ES2022", "--typeRoots", join(HERE, "node_modules", "@types"), "--types", "node"];
+        const common = ["--noEmit", "--strict", "--target", "ES2022", "--lib", "ES2022",
+            "--typeRoots", join(HERE, "node_modules", "@types"), "--types", "node"];
         const tsc = join(HERE, "node_modules", ".bin", "tsc");
         user.run(tsc, ...common, "--skipDefaultLibCheck", "--module", "node16", "--moduleResolution", "node16", "one.mts", "two.cts");
         const files = user.run(tsc, "--listFilesOnly", "--noLib", "--module", "es2022", "--moduleResolution", "bundler", "one.mts");
