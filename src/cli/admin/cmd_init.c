@@ -356,7 +356,7 @@ const struct command command_init = {
                    "\n"
                    "Every grid takes a snapshot each minute. --durability chooses what else it does:\n"
                    "  snapshots       nothing: a power cut loses the changes since the last one\n"
-                   "  journal-1s      a power cut loses the last second or two\n"
+                   "  journal-1s      a power cut loses the last few seconds\n"
                    "  journal-always  a power cut loses nothing; each write waits for the disk\n"
                    "  two-copies      the grid survives the loss of a machine; needs three machines\n"
                    "  two-copies-journal\n"

@@ -178,7 +178,7 @@ const char *init_plan_describe_durability(const struct init_plan *plan)
     case INIT_SNAPSHOTS:
         return "A reboot or power cut loses the changes since the last snapshot.";
     case INIT_JOURNAL_1S:
-        return "A power cut loses the last second or two of changes.";
+        return "A power cut loses the last second or two of changes, or more on a large or busy grid.";
     case INIT_JOURNAL_ALWAYS:
         return "A power cut loses no acknowledged change.";
     case INIT_TWO_COPIES:
