@@ -4,7 +4,7 @@ mcomp_unit_test(client_span test_span.c LINK mcomp_client)
 
 add_library(test_client_fixture STATIC fixture.c
   ${PROJECT_SOURCE_DIR}/test/lib/fake_server.c ${PROJECT_SOURCE_DIR}/test/lib/fake_answer.c
-  ${PROJECT_SOURCE_DIR}/test/lib/fake_txn.c)
+  ${PROJECT_SOURCE_DIR}/test/lib/fake_txn.c ${PROJECT_SOURCE_DIR}/test/lib/stalls.c)
 target_link_libraries(test_client_fixture PUBLIC mcomp_client PRIVATE mcomp_flags PkgConfig::CMOCKA)
 target_include_directories(test_client_fixture PUBLIC ${PROJECT_SOURCE_DIR}/test)
 target_link_options(test_client_fixture INTERFACE -Wl,--wrap=clock_gettime,--wrap=timerfd_settime)
@@ -25,7 +25,7 @@ target_link_options(test_client_memory PRIVATE -Wl,--wrap=malloc,--wrap=calloc,-
 
 # Our programs there are built without sanitizers and for this processor, so another library is of no use to this test.
 if(NOT MCOMP_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
-  add_test(NAME unit-client_install
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install_test.sh ${PROJECT_BINARY_DIR} ${CMAKE_C_COMPILER})
+  mcomp_add_test(unit-client_install
+    ${CMAKE_CURRENT_SOURCE_DIR}/install_test.sh ${PROJECT_BINARY_DIR} ${CMAKE_C_COMPILER})
   set_tests_properties(unit-client_install PROPERTIES TIMEOUT 900 LABELS unit/client)
 endif()

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "lib/fake_server.h"
+#include "lib/stalls.h"
 #include "mcomp.h"
 
 #define NODES 3u
@@ -22,8 +23,12 @@
 /** One that is not, however slow the machine is. */
 #define PATIENCE_MS 240000u
 
-/** For a time-out that must be long enough for what is answered and has to pass for what is not: SHORT_MS, and longer ones until done. */
-#define GROWING_TIME_OUT(ms, done) for (uint32_t ms = SHORT_MS; ms < PATIENCE_MS; ms = (done) ? PATIENCE_MS : 4 * ms)
+/** Runs its body with a timeout that must expire for some requests but not for others. If `done` is false afterwards and the machine has stalled, repeats
+ *  the body with a longer timeout. The body must assert everything that does not depend on time. */
+#define GROWING_TIME_OUT(ms, done) for (uint32_t ms = stalls_start(SHORT_MS); ms < PATIENCE_MS; ms = (done) ? PATIENCE_MS : stalls_repeat(__func__, ms))
+
+#define assert_status_or_timeout(status, expected) \
+    assert_true((status) == (expected) || (status) == MCOMP_DEADLINE_EXCEEDED || (status) == MCOMP_UNAVAILABLE)
 
 struct fixture {
     struct fake_grid fake;

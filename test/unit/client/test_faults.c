@@ -433,6 +433,7 @@ static void busy_until_the_time_is_over(void **state)
         requests = fake_server_requests(server(0));
         most = 12 + ms / 250; /* pauses of 5 ms and more, and longer each time up to a second */
         status = mcomp_write(fixture.grid, 0, data, sizeof data, ms, &fixture.error);
+        assert_status_or_timeout(status, MCOMP_RESOURCE_EXHAUSTED);
     }
     assert_int_equal(status, MCOMP_RESOURCE_EXHAUSTED);
     assert_contains(fixture.error.text, "told to refuse");

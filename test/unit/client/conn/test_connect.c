@@ -217,6 +217,7 @@ static void silent_node_is_given_up_and_tried_again(void **state)
         bool seen = strstr(fixture.error.text, within) && fake_server_connections(server(0)) >= before + 2;
         fake_server_hello(server(0), &(struct fake_hello){0});
         status = mcomp_read(grid, 0, &byte, 1, 20 * ms, &fixture.error);
+        assert_status_or_timeout(status, MCOMP_OK);
         status = seen ? status : MCOMP_UNAVAILABLE;
         mcomp_close(grid);
     }

@@ -247,8 +247,10 @@ static void conflicts_to_the_end_of_time(void **state)
     ASSERT_OK(mcomp_txn_add(txn, 0, 1, NULL, &fixture.error));
     ASSERT_OK(mcomp_txn_commit(txn, 0, NULL, &fixture.error));
     SCRIPT(0, {.action = FAKE_BUSY, .times = 1000000});
-    GROWING_TIME_OUT(ms, result.attempts > 1 && status == MCOMP_ABORTED) /* until the node was asked twice in time */
+    GROWING_TIME_OUT(ms, result.attempts > 1 && status == MCOMP_ABORTED) { /* until the node was asked twice in time */
         status = mcomp_txn_commit(txn, ms, &result, &fixture.error);
+        assert_status_or_timeout(status, MCOMP_ABORTED);
+    }
     assert_int_equal(status, MCOMP_ABORTED);
     assert_int_equal(result.outcome, MCOMP_TXN_CONFLICT);
     assert_true(result.attempts > 1);

@@ -396,8 +396,10 @@ static void no_session_left(void **state)
     ASSERT_OK(mcomp_fetch_add(fixture.grid, 8, 1, &value, 0, &fixture.error));
     SCRIPT(1, {.action = FAKE_STATUS, .status = MCOMP_RESOURCE_EXHAUSTED, .times = 1000000});
     enum mcomp_status status = MCOMP_OK;
-    GROWING_TIME_OUT(ms, status == MCOMP_RESOURCE_EXHAUSTED) /* until the node has said so in time */
+    GROWING_TIME_OUT(ms, status == MCOMP_RESOURCE_EXHAUSTED) { /* until the node has said so in time */
         status = mcomp_fetch_add(fixture.grid, K, 1, &value, ms, &fixture.error);
+        assert_status_or_timeout(status, MCOMP_RESOURCE_EXHAUSTED);
+    }
     assert_int_equal(status, MCOMP_RESOURCE_EXHAUSTED);
     assert_one_span(&fixture.error, K, 8, MCOMP_NOT_DONE);
     SCRIPT(1, {.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED});
