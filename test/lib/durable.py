@@ -14,7 +14,6 @@ import re
 import shutil
 import subprocess
 import tempfile
-import unittest
 from collections.abc import Iterator
 
 from lib.grid import program
@@ -28,8 +27,6 @@ class DurableGrid(ReplicatedGrid):
     """root: top-level settings for mcomp.cfg. longer_ms: added to each sync of a journal, so that more power cuts hit one."""
 
     def __init__(self, root: str = 'journal = "always"', seed: int = 1, longer_ms: int = 0, **options) -> None:
-        if "address" in os.environ.get("MCOMP_SANITIZE", ""):
-            raise unittest.SkipTest("AddressSanitizer has to be loaded before the weak disk")
         super().__init__(own_disks=True, **options)
         self.root, self.rng, self.longer_ms = root, random.Random(seed), longer_ms
         self.journal_root = tempfile.mkdtemp(prefix="mcomp-disks-", dir="/var/tmp")  # /tmp may be in memory

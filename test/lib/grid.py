@@ -5,6 +5,7 @@
         grid.mcomp("write", "0", "--text", "hello")
 
 With tls=True, or MCOMP_TEST_TLS=1 in the environment, the grid has a section security, and this process and those that it starts are its administrator.
+MCOMP_TEST_IO_THREADS sets server.io_threads in grids that do not set it themselves.
 With snapd=True each node has a snapshot process too. Ports are chosen by the kernel and held for the grid's life, readiness is waited for, and
 leaving the block checks that every daemon ended in order, that no sanitizer found anything, and that nothing is left in /dev/shm.
 """
@@ -30,6 +31,7 @@ READY_S = END_S = PATIENCE_S
 NO_TAKEOVER = ' takeover = "1h"'  # a slow machine is no reason to let another node lead
 SANITIZER_MARKS = ("ERROR: AddressSanitizer", "WARNING: ThreadSanitizer", "ERROR: LeakSanitizer", "runtime error:", "FATAL: ThreadSanitizer",
                    "assertion failed")
+REPORT_LINES = 60
 SHARED_MEMORY = "/dev/shm"
 PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd", "mcomp": "src/cli/mcomp",
             "hammer": "test/integration/hammer", "transfers": "test/integration/transfers", "outage": "test/integration/outage",
@@ -111,6 +113,8 @@ class Daemon:
         self.notify.bind(notify_path)
         not_ours = dict.fromkeys(("MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY"), "")  # a daemon has its own certificate
         env = {**os.environ, **not_ours, "NOTIFY_SOCKET": notify_path, **(environment or {})}
+        if "LD_PRELOAD" in env:  # AddressSanitizer otherwise refuses to start unless it is the first library.
+            env["ASAN_OPTIONS"] = env.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
         with open(error_path, "ab") as error_file:
             self.error_start = error_file.tell()
             self.process = subprocess.Popen([*launcher, program(name), *arguments], stdin=subprocess.DEVNULL, stdout=error_file,
@@ -164,10 +168,17 @@ class Daemon:
         """Wait for the end and return the exit code (negative: the signal)."""
         return wait_for_end(self.process, seconds)
 
+    def bug_reports(self):
+        """Returns the first sanitizer report or failed assertion in the log, as a list with at most one item."""
+        lines = self.log().splitlines()
+        for number, line in enumerate(lines):
+            if any(mark in line for mark in SANITIZER_MARKS):
+                return [f"{self.name} wrote to standard error: " + "\n".join(lines[number:number + REPORT_LINES])]
+        return []
+
     def faults(self):
         """What is wrong with the way this process ended; empty when nothing is."""
-        found = [f"{self.name} wrote to standard error: {line.strip()}" for line in self.log().splitlines()
-                 if any(mark in line for mark in SANITIZER_MARKS)]
+        found = self.bug_reports()
         code = self.process.returncode
         if code != 0 and not (self.killed and code == -signal.SIGKILL):
             found.append(f"{self.name} (pid {self.pid}) ended with {code}")
@@ -304,6 +315,8 @@ class Grid:
 
     def config_text(self, name, segment_size, **options):
         options = {**self.options, **options}
+        if (io_threads := os.environ.get("MCOMP_TEST_IO_THREADS")) and "io_threads" not in options["server"]:
+            options["server"] += f" io_threads = {io_threads}"
         if self.tls:
             options.setdefault("security", self.security(name or self.name))
         lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.initial_nodes}"]
@@ -418,7 +431,9 @@ class Grid:
                 server.dispose()
         for daemon in [*self.servers.values(), *self.snapds.values()]:
             faults += daemon.faults()
-        return faults
+        for daemon in self.past:  # including second processes, and those that were killed and replaced
+            faults += daemon.bug_reports()
+        return list(dict.fromkeys(faults))
 
     def _clean(self, failed):
         faults = []

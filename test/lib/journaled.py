@@ -9,7 +9,6 @@ import shutil
 import signal
 import struct
 import tempfile
-import unittest
 from typing import Any, Sequence
 
 from lib.clock import SteppingClocks, WallClock
@@ -54,8 +53,6 @@ class Journaled(Grid):
 
     def __init__(self, nodes: int = 1, root: str = 'journal = "always"', seed: int = 1, longer_ms: int = 0, clocks: Sequence[WallClock] = (),
                  step_clocks: bool = False, **options: object) -> None:
-        if "address" in os.environ.get("MCOMP_SANITIZE", ""):
-            raise unittest.SkipTest("AddressSanitizer has to be loaded before the weak disk")
         self.disk = tempfile.mkdtemp(prefix="mcomp-disk-", dir="/var/tmp")  # /tmp may be in memory
         self.rng = random.Random(seed)
         self.root = root
