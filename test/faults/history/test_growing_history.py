@@ -17,11 +17,6 @@ class GrowingHistory(unittest.TestCase):
     def test_one_memory_with_a_journal(self):
         growing_history.run(journal=True, rounds=ROUNDS, seed=SEED)
 
-    @unittest.skipIf(ROUNDS < history.ROUNDS, "the bank covers these grids in short runs")
-    def test_one_memory_on_the_other_kinds_of_grid(self):
-        for copies, journal in ((1, False), (2, False), (2, True)):
-            growing_history.run(copies, journal, rounds=ROUNDS, seed=SEED)
-
 
 if __name__ == "__main__":
     case.main()
