@@ -1,10 +1,17 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""usage: scripts/test_report.py [--no-skips] DIRECTORY
+"""usage: scripts/test_report.py [--no-skips] DIRECTORY STEP...
 
-Prints the table that ends a run of scripts/test, and exits with 1 if anything failed. DIRECTORY has a JUnit file of ctest for each suite, STEP.PRESET.xml,
-and the file `steps`, with a line "STEP STATUS SECONDS" for each step. --no-skips counts a test program that could not run at all as failed.
-Each failure comes with an excerpt of its test's output, or of STEP.log. All failures and the table fit on one page, in case only the end of a log is kept.
+Prints the summary of a run of scripts/test, and exits with 1 if anything failed. --no-skips counts a test program that
+could not run at all as failed. All failures and the table fit on one page, in case only the end of a log is kept.
+
+DIRECTORY has these files for each step:
+
+  STEP.status       wall, user and system seconds, and the exit status; a step without them has failed
+  STEP.log          the output
+  STEP.PRESET.xml   ctest's JUnit file, if the step ran ctest
+  STEP.times        "NAME WALL CPU" for each test, from test/launch.py
+  STEP.repeats      one line for each case that was repeated after a stall, from test/lib/stalls.py
 """
 import pathlib
 import re
@@ -12,7 +19,7 @@ import sys
 from dataclasses import dataclass, field
 from xml.etree import ElementTree
 
-SLOWEST = 10
+COSTLIEST = 10
 SKIPPED_CASE = re.compile(r"\bskipped ['\"](.*)['\"]$", re.M)  # as Python's unittest prints it
 SEED = re.compile(r"\bMCOMP_TEST_SEED=\d+")
 
@@ -37,10 +44,12 @@ class Step:
     name: str
     status: int
     seconds: int
+    cpu_seconds: int
     passed: int = 0
     failed: list[Failure] = field(default_factory=list)
     skipped: list[str] = field(default_factory=list)  # each with its reason
-    times: list[tuple[float, str]] = field(default_factory=list)
+    times: list[tuple[float, float, str]] = field(default_factory=list)  # CPU and wall seconds of each test
+    repeats: list[str] = field(default_factory=list)
 
 
 def last_line(text: str) -> str:
@@ -82,7 +91,6 @@ def read_suite(step: Step, path: pathlib.Path, allow_skips: bool) -> None:
     text = re.sub(r"[\x00-\x08\x0b\x0c\x0e-\x1f]", "", path.read_text(encoding="utf-8", errors="replace"))
     for test in ElementTree.fromstring(text).iter("testcase"):
         name, output = test.attrib["name"], test.findtext("system-out") or ""
-        step.times.append((float(test.attrib["time"]), f"{name} ({preset})"))
         skipped = test.find("skipped")
         if test.attrib["status"] == "run":
             step.passed += 1
@@ -96,21 +104,25 @@ def read_suite(step: Step, path: pathlib.Path, allow_skips: bool) -> None:
             step.failed.append(Failure(f"{name}{reason} after {float(test.attrib['time']):.0f} s: {command}", output))
 
 
-def read_steps(directory: pathlib.Path, allow_skips: bool) -> list[Step]:
-    steps = []
-    for line in (directory / "steps").read_text(encoding="utf-8").splitlines():
-        name, status, seconds = line.split()
-        step = Step(name, int(status), int(seconds))
-        for path in directory.glob(f"{name}.*.xml"):
-            read_suite(step, path, allow_skips)
-        if step.status and not step.failed:
-            log = directory / f"{name}.log"
-            output = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
-            step.failed.append(Failure(f"see its output above: scripts/test {name}", output))
-        elif not step.times:  # the step is one check
-            step.passed = 1
-        steps.append(step)
-    return steps
+def read_optional(path: pathlib.Path) -> str:
+    return path.read_text(encoding="utf-8", errors="replace") if path.exists() else ""
+
+
+def read_step(directory: pathlib.Path, name: str, allow_skips: bool) -> Step:
+    fields = read_optional(directory / f"{name}.status").split()
+    wall, user, system, status = map(int, fields) if len(fields) == 4 else (0, 0, 0, 1)
+    step = Step(name, status, wall, user + system, repeats=lines_of(read_optional(directory / f"{name}.repeats")))
+    for line in lines_of(read_optional(directory / f"{name}.times")):
+        test, test_wall, test_cpu = line.split()
+        step.times.append((float(test_cpu), float(test_wall), f"{name}: {test}"))
+    suites = list(directory.glob(f"{name}.*.xml"))
+    for path in suites:
+        read_suite(step, path, allow_skips)
+    if step.status and not step.failed:
+        step.failed.append(Failure(f"see its output above, or {name}.log", read_optional(directory / f"{name}.log")))
+    elif not suites:  # the step is one check
+        step.passed = 1
+    return step
 
 
 def print_list(title: str, lines: list[str]) -> None:
@@ -130,17 +142,19 @@ def describe_failures(steps: list[Step]) -> list[str]:
 
 def main() -> int:
     arguments = [argument for argument in sys.argv[1:] if argument != "--no-skips"]
-    if len(arguments) != 1 or arguments[0].startswith("-"):
+    if len(arguments) < 2 or arguments[0].startswith("-"):
         print(__doc__, file=sys.stderr)
         return 2
-    steps = read_steps(pathlib.Path(arguments[0]), "--no-skips" not in sys.argv)
-    times = sorted((time for step in steps for time in step.times), reverse=True)
-    print_list("slowest", [f"{seconds:5.0f} s  {name}" for seconds, name in times[:SLOWEST]])
+    steps = [read_step(pathlib.Path(arguments[0]), name, "--no-skips" not in sys.argv) for name in arguments[1:]]
+    times = sorted((time for step in steps for time in step.times), reverse=True)[:COSTLIEST]
+    print_list("most CPU time", [f"{cpu:4.0f} s CPU {wall:5.0f} s wall  {name}" for cpu, wall, name in times])
     print_list("skipped", [f"{step.name}: {line}" for step in steps for line in step.skipped])
+    print_list("repeated after a stall", [f"{step.name}: {line}" for step in steps for line in step.repeats])
     print_list("FAILED", describe_failures(steps))
-    print(f"\n{'step':12} {'passed':>7} {'failed':>7} {'skipped':>8} {'time':>8}")
+    print(f"\n{'step':12}", *(f"{title:>8}" for title in ("passed", "failed", "skipped", "repeats", "wall s", "CPU s")))
     for step in steps:
-        print(f"{step.name:12} {step.passed:7} {len(step.failed):7} {len(step.skipped):8} {step.seconds:6} s")
+        row = (step.passed, len(step.failed), len(step.skipped), len(step.repeats), step.seconds, step.cpu_seconds)
+        print(f"{step.name:12}", *(f"{number:8}" for number in row))
     return 1 if any(step.failed for step in steps) else 0
 
 

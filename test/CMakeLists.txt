@@ -1,13 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_pkg(CMOCKA cmocka libcmocka-dev)
-# The distribution's own Python before any other: it is the one that has the distribution's libraries.
-find_program(MCOMP_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
-find_program(MCOMP_PYTHON python3)
-if(NOT MCOMP_PYTHON)
-  message(FATAL_ERROR "the tests need Python, which was not found. On Debian: apt-get install python3 (or -DMCOMP_TESTS=OFF)")
-endif()
 
-set(python_environment "PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR};PYTHONDONTWRITEBYTECODE=1") # for the package test/lib
+set(python_environment "PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}") # for the package test/lib
 
 add_custom_target(unit_tests) # the programs of all
 
@@ -29,7 +23,7 @@ function(mcomp_unit_test name)
     target_compile_options(test_${name} PRIVATE -O1 -g1)
   endif()
   add_dependencies(unit_tests test_${name})
-  add_test(NAME unit-${name} COMMAND test_${name})
+  mcomp_add_test(unit-${name} test_${name})
   set_tests_properties(unit-${name} PROPERTIES TIMEOUT 900)
   mcomp_label_by_directory(unit-${name} ${ARGV1})
 endfunction()
@@ -76,7 +70,9 @@ if(MCOMP_SANITIZE MATCHES address)
   list(APPEND parts fuzz) # its corpus
 endif()
 if(NOT MCOMP_SANITIZE) # the same in every build
-  list(APPEND parts faults/litmus faults/defects compat/proto compat/releases docs bench platform/web)
+  list(APPEND parts faults/litmus faults/defects faults/soak compat/proto compat/releases docs bench platform/web)
+  mcomp_add_test(lib-stalls ${MCOMP_PYTHON} -m lib.test_stalls)
+  set_tests_properties(lib-stalls PROPERTIES TIMEOUT 900 LABELS lib ENVIRONMENT "${python_environment}")
 endif()
 foreach(part ${parts})
   add_subdirectory(${part})

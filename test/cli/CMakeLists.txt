@@ -1,15 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # Tests of the command line as users run it: in pipes and on terminals, with and without a real grid.
-find_program(MCOMP_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
-find_program(MCOMP_PYTHON python3)
-if(NOT MCOMP_PYTHON)
-  message(FATAL_ERROR "the tests of the command line need Python, which was not found. On Debian: apt-get install python3 (or -DMCOMP_TESTS=OFF)")
-endif()
 
 # mcomp_cli_test(NAME SECONDS): runs test_NAME.py as cli-NAME. The test cleans up shortly before its timeout.
 function(mcomp_cli_test name seconds)
   math(EXPR own_seconds "${seconds} - 30")
-  add_test(NAME cli-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.py)
+  mcomp_add_test(cli-${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.py)
   set_tests_properties(cli-${name} PROPERTIES TIMEOUT ${seconds} LABELS cli SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};${python_environment}")
 endfunction()

@@ -7,7 +7,7 @@ endif()
 # mcomp_client_test(NAME LANGUAGE COMMAND...): run by ctest as clients-NAME, in the directory of that client. The tests of installation and of takeovers run
 # only if NAME has that word.
 function(mcomp_client_test name language)
-  add_test(NAME clients-${name} COMMAND ${ARGN} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/clients/${language})
+  mcomp_add_test(clients-${name} ${ARGN} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/clients/${language})
   set(install 0)
   set(takeover 0)
   if(name MATCHES install)
@@ -16,7 +16,7 @@ function(mcomp_client_test name language)
     set(takeover 1)
   endif()
   set_tests_properties(clients-${name} PROPERTIES TIMEOUT 1800 LABELS clients COST 300 SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;PYTHONDONTWRITEBYTECODE=1")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770")
   if(language STREQUAL go) # the first one fills the compiler's cache for the second
     set_tests_properties(clients-${name} PROPERTIES RESOURCE_LOCK clients-go)
   elseif(language STREQUAL node AND NOT name MATCHES "^(node-build|packages)$") # or it would wait for that build, and keep other tests from starting
@@ -72,7 +72,7 @@ set_property(TEST clients-go-install-long clients-node-install-long clients-pyth
 # Stock gRPC clients. Those that take minutes to build run only in `scripts/test long`.
 foreach(language Python Go Java Rust Grpcurl)
   string(TOLOWER clients-grpc-${language} name)
-  add_test(NAME ${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/stock.py ${language})
+  mcomp_add_test(${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/stock.py ${language})
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endforeach()

@@ -7,7 +7,7 @@ endforeach()
 
 # mcomp_docs_test(NAME SCRIPT): run by ctest as docs-NAME.
 function(mcomp_docs_test name script)
-  add_test(NAME docs-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script})
+  mcomp_add_test(docs-${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script})
   set_tests_properties(docs-${name} PROPERTIES TIMEOUT 1800 LABELS docs SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endfunction()

@@ -10,7 +10,7 @@ function(mcomp_replay name)
   target_link_libraries(replay_${name} PRIVATE ${ARGN} mcomp_flags Threads::Threads)
   target_include_directories(replay_${name} PRIVATE ${PROJECT_SOURCE_DIR}/test)
   target_compile_options(replay_${name} PRIVATE -Wno-unused-result) # of gcc, which does not take (void) for an answer
-  add_test(NAME corpus-${name} COMMAND replay_${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
+  mcomp_add_test(corpus-${name} replay_${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
   set_tests_properties(corpus-${name} PROPERTIES TIMEOUT 900 LABELS corpus)
 endfunction()
 
@@ -34,8 +34,8 @@ function(mcomp_fuzz name)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${name}.dict)
     set(dictionary -dict=${CMAKE_CURRENT_SOURCE_DIR}/${name}.dict)
   endif()
-  add_test(NAME fuzz-${name}
-    COMMAND fuzz_${name} -max_total_time=${MCOMP_FUZZ_SECONDS} -timeout=60 -rss_limit_mb=1024 -print_final_stats=1
+  mcomp_add_test(fuzz-${name}
+    fuzz_${name} -max_total_time=${MCOMP_FUZZ_SECONDS} -timeout=60 -rss_limit_mb=1024 -print_final_stats=1
       ${dictionary}
       -artifact_prefix=${CMAKE_CURRENT_BINARY_DIR}/fuzz_${name}- ${found} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
   math(EXPR limit "${MCOMP_FUZZ_SECONDS} + 900")

@@ -2,12 +2,12 @@
 # Programs of earlier releases on a grid that grows. Their Python clients run from the sources, but their command lines have to be built.
 foreach(kind Python CommandLine)
   string(TOLOWER releases-${kind} name)
-  add_test(NAME ${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_legacy_clients.py -k ${kind})
+  mcomp_add_test(${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_legacy_clients.py -k ${kind})
   set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 endforeach()
 set_tests_properties(releases-commandline PROPERTIES LABELS "compat/releases;long")
 
-add_test(NAME releases-job_records COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_job_records.py)
+mcomp_add_test(releases-job_records ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_job_records.py)
 set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")

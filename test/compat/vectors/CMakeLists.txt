@@ -8,7 +8,7 @@ target_include_directories(parts PRIVATE ${PROJECT_SOURCE_DIR}/test)
 
 # mcomp_vectors_test(NAME SCRIPT ARGUMENTS...): run by ctest as vectors-NAME.
 function(mcomp_vectors_test name script)
-  add_test(NAME vectors-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
+  mcomp_add_test(vectors-${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
   set_tests_properties(vectors-${name} PROPERTIES TIMEOUT 1800 LABELS compat/vectors SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endfunction()

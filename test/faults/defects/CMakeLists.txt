@@ -21,7 +21,7 @@ target_link_options(follower_with_defects PRIVATE -Wl,--wrap=fdatasync,--wrap=fs
 
 # finds(DEFECT PATTERN COMMAND...): the command's output must match the pattern, which shows that a check has failed and not something else.
 function(finds defect pattern)
-  add_test(NAME finds-${defect} COMMAND ${ARGN})
+  mcomp_add_test(finds-${defect} ${ARGN})
   set_tests_properties(finds-${defect} PROPERTIES TIMEOUT 1800 LABELS "faults/defects;long" PASS_REGULAR_EXPRESSION "${pattern}"
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_DEFECT=${defect};${python_environment}")
 endfunction()

@@ -11,9 +11,9 @@ foreach(program sim_rounds sim_txn sim_copies)
   target_link_libraries(${program} PRIVATE simulation)
 endforeach()
 
-add_test(NAME simulation-rounds COMMAND sim_rounds)
-add_test(NAME simulation-transactions COMMAND sim_txn)
-add_test(NAME simulation-copies COMMAND sim_copies)
+mcomp_add_test(simulation-rounds sim_rounds)
+mcomp_add_test(simulation-transactions sim_txn)
+mcomp_add_test(simulation-copies sim_copies)
 set_tests_properties(simulation-rounds simulation-transactions simulation-copies PROPERTIES TIMEOUT 1800 LABELS faults/simulation COST 50)
 
 # A simulation that finds nothing proves nothing: each mistake that can be built in must be found, most of them within a few hundred seeds. The seeds are
@@ -31,7 +31,7 @@ set(mistakes_with_copies START_UNCOUNTED LATE_WISH START_ANY_ROW HEARD_BEFORE HE
 
 function(finds program)
   foreach(mistake ${ARGN})
-    add_test(NAME simulation-finds-${mistake} COMMAND ${program} --break ${mistake} --caught --seeds 60000)
+    mcomp_add_test(simulation-finds-${mistake} ${program} --break ${mistake} --caught --seeds 60000)
     set_tests_properties(simulation-finds-${mistake} PROPERTIES TIMEOUT 1800 LABELS "faults/simulation;long")
   endforeach()
 endfunction()
