@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Event logs: programs append entries, and every reader receives all of them. Programs in all supported languages can share a log.
+/** Event logs: programs append entries, and every reader receives all of them. Programs in all supported languages can
+ *  share a log.
  *
  *      static int show(void *arg, const struct mcomp_log_entry *entry)
  *      {
@@ -13,8 +14,9 @@
  *      mcomp_log_read(orders, 0, MCOMP_NO_TIMEOUT, show, NULL, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_log_close(orders);
  *
- *  Each call executes only once, but after some errors an entry may have been appended; see mcomp_dict.h. Values are as in mcomp_dict.h, up
- *  to 60000 bytes. A full log overwrites its oldest entries. Calls automatically reopen a log whose region has grown, moved or was dropped.
+ *  Each call executes only once, but after some errors an entry may have been appended; see mcomp_dict.h. Values are as
+ *  in mcomp_dict.h, up to 60000 bytes. A full log overwrites its oldest entries. Calls automatically reopen a log whose
+ *  region has grown, moved or was dropped.
  *  See docs/use/logs.md. */
 #ifndef MCOMP_LOG_H
 #define MCOMP_LOG_H
@@ -41,8 +43,10 @@ struct mcomp_log; /* thread-safe */
  *          FAILED_PRECONDITION  the region holds something else
  *          RESOURCE_EXHAUSTED   there is no space for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const struct mcomp_log_options *options,
-                                                            struct mcomp_log **log, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name,
+                                                            const struct mcomp_log_options *options,
+                                                            struct mcomp_log **log, uint32_t timeout_ms,
+                                                            struct mcomp_error *error);
 
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_log_close(struct mcomp_log *log);
@@ -54,14 +58,15 @@ struct mcomp_log_state {
     uint64_t room_bytes;  /* total space for entries */
 };
 
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms,
-                                                              struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state,
+                                                              uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- entries ---- */
 
 /** Appends an entry. *number, which may be NULL, receives its number; numbers start at 1 and have no gaps.
  *  Errors: INVALID_ARGUMENT if the value is too long, malformed, or has no type. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value, uint64_t *number, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value,
+                                                              uint64_t *number, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
 struct mcomp_log_entry {
@@ -70,33 +75,40 @@ struct mcomp_log_entry {
     struct mcomp_value value; /* owned by the library; do not free it */
 };
 
-/** Read callback. Returns 0 to continue, nonzero to stop. It may call any function except mcomp_log_close(). `entry` is valid only during
- *  the call. */
+/** Read callback. Returns 0 to continue, nonzero to stop. It may call any function except mcomp_log_close(). `entry` is
+ *  valid only during the call. */
 typedef int (*mcomp_log_visitor)(void *arg, const struct mcomp_log_entry *entry);
 
-/** Visits the entries with numbers greater than `after`, oldest first; pass 0 for all. Then waits up to `wait_ms` milliseconds for each new
- *  entry (0: no wait; MCOMP_NO_TIMEOUT: forever), even while the node is down. If the first number is not after + 1, the entries in between
- *  were overwritten. `timeout_ms` applies to each request, excluding the wait. A waiting call counts towards mcomp_options.max_sessions.
- *  Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the entry that was read last. After other errors, resume from
- *  the last number that the visitor saw. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg,
-                                                            uint32_t timeout_ms, struct mcomp_error *error);
+/** Visits the entries with numbers greater than `after`, oldest first; pass 0 for all. Then waits up to `wait_ms`
+ *  milliseconds for each new entry (0: no wait; MCOMP_NO_TIMEOUT: forever), even while the node is down. If the first
+ *  number is not after + 1, the entries in between were overwritten. `timeout_ms` applies to each request, excluding
+ *  the wait. A waiting call counts towards mcomp_options.max_sessions.
+ *  Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the entry that was read last. After other
+ *  errors, resume from the last number that the visitor saw. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms,
+                                                            mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
+                                                            struct mcomp_error *error);
 
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
  * ABORTED means that nothing was done: call mcomp_log_refresh(), and resubmit. */
 
-/** Appends an entry asynchronously. The value is copied. *number, which may be NULL, is set before the callback runs. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp_log *log, struct mcomp_value value,
-                                                                    uint64_t *number, uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                                                    struct mcomp_error *error);
+/** Appends an entry asynchronously. The value is copied. *number, which may be NULL, is set before the callback
+ *  runs. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp_log *log,
+                                                                    struct mcomp_value value, uint64_t *number,
+                                                                    uint32_t timeout_ms, mcomp_callback callback,
+                                                                    void *arg, struct mcomp_error *error);
 
 /** Reopens the log if a call has found that it moved or grew. Blocks. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms,
+                                                               struct mcomp_error *error);
 
 /* ---- operations within a transaction; see mcomp_dict.h ---- */
 
-/** Adds an append to the transaction. *number, which may be NULL, is set to the entry's number when the transaction commits. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value, uint64_t *number,
+/** Adds an append to the transaction. *number, which may be NULL, is set to the entry's number when the transaction
+ *  commits. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log,
+                                                                  struct mcomp_value value, uint64_t *number,
                                                                   struct mcomp_error *error);
 
 #ifdef __cplusplus

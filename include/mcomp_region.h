@@ -1,25 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Regions: named address ranges of the grid.
  *
- *  A directory at the end of the grid maps names to ranges; see docs/use/regions.md. A grid works without one, and the first
- *  mcomp_region_create() creates it. Each update of the directory is a single transaction, so it stays consistent even if a client dies.
+ *  A directory at the end of the grid maps names to ranges; see docs/use/regions.md. A grid works without one, and the
+ *  first mcomp_region_create() creates it. Each update of the directory is a single transaction, so it stays consistent
+ *  even if a client dies.
  *
  *      struct mcomp_region *jobs;
  *      mcomp_region_create(grid, "jobs", 1 << 20, NULL, &jobs, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_region_write(jobs, 0, "hello", 5, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_region_close(jobs);
  *
- *  Any client that may access a region's addresses may access its data. On a secured grid, users can also have rights by name; they see only
- *  their own regions, and other names give PERMISSION_DENIED. Data that programs keep at fixed addresses should be named too; see `in_place` below.
+ *  Any client that may access a region's addresses may access its data. On a secured grid, users can also have rights
+ *  by name; they see only their own regions, and other names give PERMISSION_DENIED. Data that programs keep at fixed
+ *  addresses should be named too; see `in_place` below.
  *
- *  A colon in a name counts as two characters, since it is stored as ".-". Functions accept both spellings, and return the colon.
+ *  A colon in a name counts as two characters, since it is stored as ".-". Functions accept both spellings, and return
+ *  the colon.
  *
- *  When a region is dropped, or an older snapshot without it is restored, its memory may be reused by another region. Calls on its handle
- *  then fail with NOT_FOUND and change nothing.
+ *  When a region is dropped, or an older snapshot without it is restored, its memory may be reused by another region.
+ *  Calls on its handle then fail with NOT_FOUND and change nothing.
  *
- *  `timeout_ms` applies to each request; a call that scans a large range makes many requests. With TLS, a node creates, grows and drops
- *  regions for the caller, and the timeout applies to each GiB. If the node warns that another user can access the new memory, the library prints
- *  that on standard error. */
+ *  `timeout_ms` applies to each request; a call that scans a large range makes many requests. With TLS, a node creates,
+ *  grows and drops regions for the caller, and the timeout applies to each GiB. If the node warns that another user can
+ *  access the new memory, the library prints that on standard error. */
 #ifndef MCOMP_REGION_H
 #define MCOMP_REGION_H
 
@@ -39,130 +42,164 @@ struct mcomp_region_info {
     char type[MCOMP_REGION_TYPE_BYTES]; /* array element type in numpy notation, e.g. "<f8"; "" if it is not an array */
     uint32_t dimensions;                /* number of array dimensions */
     uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX];
-    uint64_t id;                        /* never reused within a grid */
+    uint64_t id; /* never reused within a grid */
     uint64_t address, bytes;
     uint64_t alignment;
-    uint64_t created_ns;                /* creation time since 1970, by the creator's clock */
-    int in_place;                       /* created with the option `in_place` */
-    int one_node;                       /* created with the option `on_node` */
+    uint64_t created_ns; /* creation time since 1970, by the creator's clock */
+    int in_place;        /* created with the option `in_place` */
+    int one_node;        /* created with the option `on_node` */
 };
 
 /* ---- creating, opening and dropping ---- */
 
 /** Options for mcomp_region_create(). Initialize with = {0}; zero selects the default. */
 struct mcomp_region_options {
-    uint64_t alignment;    /* address alignment, a power of 2. Default: 64, or 4096 for regions of 4096 bytes or more */
-    int on_node;           /* 1: keep the region entirely on `node`. Default: any single node where it fits, otherwise across nodes */
+    uint64_t alignment; /* address alignment, a power of 2. Default: 64, or 4096 for regions of 4096 bytes or more */
+    /* 1: keep the region entirely on `node`. Default: any single node where it fits, otherwise across nodes */
+    int on_node;
     uint32_t node;
-    int in_place;          /* 1: name the existing data at address `at`, which is preserved even when the region is dropped */
+    int in_place; /* 1: name the existing data at address `at`, which is preserved even when the region is dropped */
     uint64_t at;
-    int or_open;           /* 1: open an existing region with the same name, size, type and shape, instead of failing with ALREADY_EXISTS */
-    const char *type;      /* numpy element type of an array: "<f8", "f8" or "float64". `bytes` must then be 0 or the array's size */
+    /* 1: open an existing region with the same name, size, type and shape, instead of failing with ALREADY_EXISTS */
+    int or_open;
+    /* numpy element type of an array: "<f8", "f8" or "float64". `bytes` must then be 0 or the array's size */
+    const char *type;
     const uint64_t *shape;
     uint32_t dimensions;
 };
 
 struct mcomp_region; /* an open region; thread-safe */
 
-/** Creates a zero-filled region of `bytes` bytes. It uses only memory that is zero and belongs to no region; finding that requires reading
- *  pages that were ever written. `options` and `region` may be NULL.
+/** Creates a zero-filled region of `bytes` bytes. It uses only memory that is zero and belongs to no region; finding
+ *  that requires reading pages that were ever written. `options` and `region` may be NULL.
  *  Owns:   on OK, the caller closes *region with mcomp_region_close(), before mcomp_close().
  *  Errors: ALREADY_EXISTS      the name is taken
  *          INVALID_ARGUMENT    invalid name, size, alignment, type or shape; the message has details
  *          RESOURCE_EXHAUSTED  there is no space for it, the directory is full, or the user's quota is used up
- *          FAILED_PRECONDITION the grid has no directory, and its range is in use; or, with or_open, the size, type or shape differs
+ *          FAILED_PRECONDITION the grid has no directory, and its range is in use; or, with or_open, the size, type or
+ *          shape differs
  *          PERMISSION_DENIED   no right to the name, or no access to the directory or to the region's memory
  *          connection errors. After DEADLINE_EXCEEDED or UNAVAILABLE, the region may have been created. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes,
-                                                                 const struct mcomp_region_options *options, struct mcomp_region **region,
-                                                                 uint32_t timeout_ms, struct mcomp_error *error);
+                                                                 const struct mcomp_region_options *options,
+                                                                 struct mcomp_region **region, uint32_t timeout_ms,
+                                                                 struct mcomp_error *error);
 
 /** Opens an existing region. Owns: on OK, the caller closes *region with mcomp_region_close(), before mcomp_close().
  *  Errors: NOT_FOUND, with a suggestion of the closest name; PERMISSION_DENIED; connection errors. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name,
+                                                               struct mcomp_region **region, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_region_close(struct mcomp_region *region);
 
-/** Lists the regions in address order. Stores up to `capacity` of them in `list`, and their total number in *total. A grid without a
- *  directory has none. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list, size_t capacity, size_t *total,
-                                                               uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Grows a region in place to `bytes` bytes. The memory after it must be zero and belong to no region. The data does not move, and stays
- *  accessible throughout. An array grows in its first dimension. Open handles see the new length after mcomp_region_refresh().
- *  A dictionary, job queue or event log that has no space there migrates, unless migration is off; its region then has another address.
- *  Errors: NOT_FOUND; INVALID_ARGUMENT if the length is smaller, or not a whole number of array rows; RESOURCE_EXHAUSTED if there is no
- *  space or quota (the message says how much there is); PERMISSION_DENIED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms,
+/** Lists the regions in address order. Stores up to `capacity` of them in `list`, and their total number in *total. A
+ *  grid without a directory has none. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list,
+                                                               size_t capacity, size_t *total, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
-/** Drops a region. The name is freed immediately, and the memory is then zeroed, unless the region was created `in_place`. If the client
- *  dies before finishing, the next client that needs the space does the rest. Calls on open handles then fail with NOT_FOUND.
+/** Grows a region in place to `bytes` bytes. The memory after it must be zero and belong to no region. The data does
+ *  not move, and stays accessible throughout. An array grows in its first dimension. Open handles see the new length
+ *  after mcomp_region_refresh().
+ *  A dictionary, job queue or event log that has no space there migrates, unless migration is off; its region then has
+ *  another address.
+ *  Errors: NOT_FOUND; INVALID_ARGUMENT if the length is smaller, or not a whole number of array rows;
+ *  RESOURCE_EXHAUSTED if there is no space or quota (the message says how much there is); PERMISSION_DENIED. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes,
+                                                               uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Drops a region. The name is freed immediately, and the memory is then zeroed, unless the region was created
+ *  `in_place`. If the client dies before finishing, the next client that needs the space does the rest. Calls on open
+ *  handles then fail with NOT_FOUND.
  *  Errors: NOT_FOUND; PERMISSION_DENIED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name,
+                                                               uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- using a region ---- */
 
 /** Returns the region's metadata, which stays valid as long as the handle. */
 MCOMP_API const struct mcomp_region_info *mcomp_region_info(const struct mcomp_region *region);
 
-/** Makes all clients recheck that the regions they use on `node` still exist. Call it when the directory is rolled back while this node
- *  keeps its data, before the directory becomes readable. Returns OK, without effect, for an older server. Errors: those of mcomp_write(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error);
+/** Makes all clients recheck that the regions they use on `node` still exist. Call it when the directory is rolled back
+ *  while this node keeps its data, before the directory becomes readable. Returns OK, without effect, for an older
+ *  server. Errors: those of mcomp_write(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms,
+                                                                struct mcomp_error *error);
 
-/** Reloads the region's metadata, to pick up a new length. No other call on this handle may be in progress. Errors: NOT_FOUND if it was dropped. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Like mcomp_read() and mcomp_write(), with an offset from the start of the region.
- *  Additional errors: OUT_OF_RANGE if the range exceeds the region (nothing is sent); NOT_FOUND if the region no longer exists. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_read(struct mcomp_region *region, uint64_t offset, void *buffer, size_t length,
-                                                               uint32_t timeout_ms, struct mcomp_error *error);
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_write(struct mcomp_region *region, uint64_t offset, const void *data, size_t length,
-                                                                uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Asynchronous versions of mcomp_region_read() and mcomp_region_write().
- *  Additional error: ABORTED, also in the callback, if the region is no longer known to exist; the spans marked MCOMP_NOT_DONE were not
- *  executed. Call mcomp_region_check(), and resubmit. The first calls on a handle fail in this way unless mcomp_region_check() was called
- *  before. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_region_read(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset, void *buffer,
-                                                                     size_t length, uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                                                     struct mcomp_error *error);
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_region_write(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset,
-                                                                      const void *data, size_t length, uint32_t timeout_ms, mcomp_callback callback,
-                                                                      void *arg, struct mcomp_error *error);
-
-/* Like mcomp_fetch_add() and mcomp_compare_and_swap(), on the word at `offset`. Additional errors: those of mcomp_region_read(). */
-
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t offset, uint64_t delta, uint64_t *before,
-                                                                    uint32_t timeout_ms, struct mcomp_error *error);
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uint64_t offset, uint64_t expected, uint64_t desired,
-                                                                           uint64_t *found, uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Waits until the bytes at `offset` equal `expected`. They must be on a single node. Waiting does not slow down writers.
- *  Errors: DEADLINE_EXCEEDED if they still differ when the timeout expires; those of mcomp_region_read(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset, const void *expected, size_t length,
-                                                               uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Like mcomp_txn_begin(), but the transaction's items take offsets into the region instead of addresses. Its commit fails with NOT_FOUND
- *  if the region no longer exists. mcomp_lock_fence() works as usual. On a queue, it fails with ABORTED and MCOMP_TXN_NOT_DONE in the same
- *  cases as mcomp_queue_region_read().
- *  Owns: on OK, the caller frees *txn with mcomp_txn_end(), before mcomp_region_close(). Errors: RESOURCE_EXHAUSTED. */
-struct mcomp_txn;
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_txn_begin(struct mcomp_region *region, struct mcomp_txn **txn, struct mcomp_error *error);
-
-/** Checks that the region still exists. Thread-safe. Errors: NOT_FOUND. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_check(struct mcomp_region *region, uint32_t timeout_ms, struct mcomp_error *error);
-
-/** Translates an offset to a grid address, for example for a transaction on several regions. Sends nothing. Calls that take addresses do
- *  not detect a dropped region, unless a transaction uses mcomp_region_fence(). Errors: OUT_OF_RANGE if the range exceeds the region. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length, uint64_t *address,
+/** Reloads the region's metadata, to pick up a new length. No other call on this handle may be in progress. Errors:
+ *  NOT_FOUND if it was dropped. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t timeout_ms,
                                                                   struct mcomp_error *error);
 
-/** Makes a transaction fail with MCOMP_TXN_COMPARE_FAILED if the region no longer exists. Keep the handle open until the commit completes.
+/** Like mcomp_read() and mcomp_write(), with an offset from the start of the region.
+ *  Additional errors: OUT_OF_RANGE if the range exceeds the region (nothing is sent); NOT_FOUND if the region no longer
+ *  exists. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_read(struct mcomp_region *region, uint64_t offset,
+                                                               void *buffer, size_t length, uint32_t timeout_ms,
+                                                               struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_write(struct mcomp_region *region, uint64_t offset,
+                                                                const void *data, size_t length, uint32_t timeout_ms,
+                                                                struct mcomp_error *error);
+
+/** Asynchronous versions of mcomp_region_read() and mcomp_region_write().
+ *  Additional error: ABORTED, also in the callback, if the region is no longer known to exist; the spans marked
+ *  MCOMP_NOT_DONE were not executed. Call mcomp_region_check(), and resubmit. The first calls on a handle fail in this
+ *  way unless mcomp_region_check() was called before. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_region_read(struct mcomp_queue *queue,
+                                                                     struct mcomp_region *region, uint64_t offset,
+                                                                     void *buffer, size_t length, uint32_t timeout_ms,
+                                                                     mcomp_callback callback, void *arg,
+                                                                     struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_region_write(struct mcomp_queue *queue,
+                                                                      struct mcomp_region *region, uint64_t offset,
+                                                                      const void *data, size_t length,
+                                                                      uint32_t timeout_ms, mcomp_callback callback,
+                                                                      void *arg, struct mcomp_error *error);
+
+/* Like mcomp_fetch_add() and mcomp_compare_and_swap(), on the word at `offset`. Additional errors: those of
+ * mcomp_region_read(). */
+
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t offset,
+                                                                    uint64_t delta, uint64_t *before,
+                                                                    uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uint64_t offset,
+                                                                           uint64_t expected, uint64_t desired,
+                                                                           uint64_t *found, uint32_t timeout_ms,
+                                                                           struct mcomp_error *error);
+
+/** Waits until the bytes at `offset` equal `expected`. They must be on a single node. Waiting does not slow down
+ *  writers.
+ *  Errors: DEADLINE_EXCEEDED if they still differ when the timeout expires; those of mcomp_region_read(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset,
+                                                               const void *expected, size_t length, uint32_t timeout_ms,
+                                                               struct mcomp_error *error);
+
+/** Like mcomp_txn_begin(), but the transaction's items take offsets into the region instead of addresses. Its commit
+ *  fails with NOT_FOUND if the region no longer exists. mcomp_lock_fence() works as usual. On a queue, it fails with
+ *  ABORTED and MCOMP_TXN_NOT_DONE in the same cases as mcomp_queue_region_read().
+ *  Owns: on OK, the caller frees *txn with mcomp_txn_end(), before mcomp_region_close(). Errors: RESOURCE_EXHAUSTED. */
+struct mcomp_txn;
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_txn_begin(struct mcomp_region *region, struct mcomp_txn **txn,
+                                                                    struct mcomp_error *error);
+
+/** Checks that the region still exists. Thread-safe. Errors: NOT_FOUND. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_check(struct mcomp_region *region, uint32_t timeout_ms,
+                                                                struct mcomp_error *error);
+
+/** Translates an offset to a grid address, for example for a transaction on several regions. Sends nothing. Calls that
+ *  take addresses do not detect a dropped region, unless a transaction uses mcomp_region_fence(). Errors: OUT_OF_RANGE
+ *  if the range exceeds the region. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset,
+                                                                  uint64_t length, uint64_t *address,
+                                                                  struct mcomp_error *error);
+
+/** Makes a transaction fail with MCOMP_TXN_COMPARE_FAILED if the region no longer exists. Keep the handle open until
+ *  the commit completes.
  *  Errors: those of mcomp_txn_compare(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fence(const struct mcomp_region *region, struct mcomp_txn *txn, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fence(const struct mcomp_region *region,
+                                                                struct mcomp_txn *txn, struct mcomp_error *error);
 
 #ifdef __cplusplus
 }

@@ -1,13 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Finds call cycles between the files of a directory, and uses of another module's private state. Used by scripts/tidy."""
+"""Finds call cycles between the files of a directory, and uses of another module's private state. Used by
+scripts/tidy."""
+
 import os
 import re
 from collections import defaultdict
 
 CIRCLE_MAX = 3  # files that may call each other in a cycle
 
-# Members of src/client's struct conn, and the file that owns each. Only that file may use the member, and conn.c, which creates and resets connections.
-PARTS = {"sending": "send", "receiving": "receive", "connecting": "connect", "probe": "failover_probe", "sessions": "sessions"}
+# Members of src/client's struct conn, and the file that owns each. Only that file may use the member, and conn.c, which
+# creates and resets connections.
+PARTS = {
+    "sending": "send",
+    "receiving": "receive",
+    "connecting": "connect",
+    "probe": "failover_probe",
+    "sessions": "sessions",
+}
 PART = re.compile(rf"\b(?:conn|probe|main|from)->({'|'.join(PARTS)})\b")
 
 ATTRIBUTE = re.compile(r"__attribute__\(\(.*?\)\)|PRINTF_LIKE\(.*?\)")
@@ -31,7 +40,8 @@ def words_in_braces(code):
 
 
 def calls(sources):
-    """Map each module to the functions that it uses, grouped by their module. Calls through function tables do not count."""
+    """Map each module to the functions that it uses, grouped by their module. Calls through function tables do not
+    count."""
     defined, private = {}, defaultdict(set)
     for path, code in sources.items():
         for head, name in FUNCTION.findall(code):
@@ -64,7 +74,9 @@ def check_circles(sources):
     circles = {frozenset(other for other in beyond[name] if name in beyond.get(other, ())) for name in beyond}
     for circle in circles:
         if len(circle) > CIRCLE_MAX:
-            edges = (f"{a} -> {b} ({min(graph[a][b])})" for a in sorted(circle) for b in sorted(circle & graph[a].keys()))
+            edges = (
+                f"{a} -> {b} ({min(graph[a][b])})" for a in sorted(circle) for b in sorted(circle & graph[a].keys())
+            )
             yield f"{min(circle)}.c:1: {len(circle)} files call each other in a cycle; at most {CIRCLE_MAX}: {', '.join(edges)}"
 
 

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks the import graph and the directory sizes of Python, TypeScript and JavaScript sources. Called by scripts/tidy.
 
-Imports inside functions and dynamic imports count. Imports that only serve type annotations do not: `if TYPE_CHECKING:` in Python,
-`import type` and `export type` in TypeScript.
+Imports inside functions and dynamic imports count. Imports that only serve type annotations do not: `if TYPE_CHECKING:`
+in Python, `import type` and `export type` in TypeScript.
 """
+
 import ast
 import collections
 import os
@@ -15,10 +16,13 @@ DIRECTORY_FILES_MAX = 40
 
 SCRIPT_SUFFIXES = (".ts", ".js", ".mjs")
 SCRIPT_COMMENT = re.compile(r"^\s*/\*.*?\*/|^\s*//[^\n]*", re.M | re.S)
-SCRIPT_IMPORT = re.compile(r"""(?: ^\s*(?:import|export)\s+(?!type\s)[\w\s{},*$]*?\bfrom\s*   # import { a } from "./x"
+SCRIPT_IMPORT = re.compile(
+    r"""(?: ^\s*(?:import|export)\s+(?!type\s)[\w\s{},*$]*?\bfrom\s*   # import { a } from "./x"
                                  | ^\s*import\s*                                              # import "./x"
                                  | \b(?:import|require)\(\s*                                  # await import("./x")
-                               ) ["'](\.[^"']*)["']""", re.M | re.X)
+                               ) ["'](\.[^"']*)["']""",
+    re.M | re.X,
+)
 
 Graph = dict[str, set[str]]  # maps a file to the files that it imports
 
@@ -33,7 +37,8 @@ def runtime_imports(node: ast.AST) -> Iterator[ast.Import | ast.ImportFrom]:
 
 
 def python_imports(path: str, text: str, package: str) -> Iterator[list[str]]:
-    """Yields, for each import, the files that it may refer to, best match first. `package` is the top-level package's directory."""
+    """Yields, for each import, the files that it may refer to, best match first. `package` is the top-level package's
+    directory."""
     for node in runtime_imports(ast.parse(text, path)):
         base = os.path.dirname(package)
         if isinstance(node, ast.ImportFrom):
@@ -72,7 +77,8 @@ def reachable_from(graph: Graph, start: str) -> set[str]:
 
 
 def find_cycles(graph: Graph) -> list[list[str]]:
-    """Returns the strongly connected components of more than one file: in each, all files import each other, directly or not."""
+    """Returns the strongly connected components of more than one file: in each, all files import each other, directly
+    or not."""
     reachable = {path: reachable_from(graph, path) for path in graph}
     components = {frozenset(other for other in reachable[path] if path in reachable[other]) for path in graph}
     return sorted(sorted(component) for component in components if len(component) > 1)

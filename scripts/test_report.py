@@ -13,6 +13,7 @@ DIRECTORY has these files for each step:
   STEP.times        "NAME WALL CPU" for each test, from test/launch.py
   STEP.repeats      one line for each case that was repeated after a stall, from test/lib/stalls.py
 """
+
 import pathlib
 import re
 import sys
@@ -29,7 +30,8 @@ EXCERPT_COLUMNS = 300
 SANITIZER_SUMMARY = re.compile(r"^SUMMARY: \w+Sanitizer.*|^\S+: runtime error: .*", re.M)
 UNITTEST_FAILURE = re.compile(r"^={70}\n((?:FAIL|ERROR): .*)\n(?:.*\n)?-{70}\n((?s:.*?))(?=^={70}$|^-{70}$|\Z)", re.M)
 PYTHON_FRAME = re.compile(r'^  File "(?:.*/)?(.*)", line (\d+), in .*\n(?:    (.*)\n)?(?:    .*\n)*', re.M)
-OTHER_FAILURE = re.compile(r"^\s*(?:\[  ERROR   \]|\[   LINE   \]|--- FAIL: |panic: |not ok |✖ )", re.M)  # cmocka, Go, Node
+# cmocka, Go, Node
+OTHER_FAILURE = re.compile(r"^\s*(?:\[  ERROR   \]|\[   LINE   \]|--- FAIL: |panic: |not ok |✖ )", re.M)
 NODE_DETAILS = ("---", "duration_ms:", "type:", "failureType:")
 
 
@@ -65,24 +67,25 @@ def shorten_traceback(traceback: str, limit: int) -> list[str]:
     traceback = traceback.rpartition("\nTraceback (most recent call last):")[2]
     matches = list(PYTHON_FRAME.finditer(traceback))
     frames = [f"{match[1]}:{match[2]}: {match[3] or ''}" for match in matches]
-    message = lines_of(traceback[matches[-1].end() if matches else 0:])[:max(limit - len(frames), limit // 2, 1)]
+    message = lines_of(traceback[matches[-1].end() if matches else 0 :])[: max(limit - len(frames), limit // 2, 1)]
     while len(frames) + len(message) > limit:  # the frames of the test itself say more than those of its helpers
         frames.remove(next((frame for frame in frames if not frame.startswith("test_")), frames[0]))
     return frames + message
 
 
 def find_excerpt(output: str, limit: int) -> list[str]:
-    """Returns up to `limit` lines: the summaries of sanitizers, and then the first failed case or else the end of the output."""
-    lines = list(dict.fromkeys(SANITIZER_SUMMARY.findall(output)))[:(limit + 1) // 2]
+    """Returns up to `limit` lines: the summaries of sanitizers, and then the first failed case or else the end of the
+    output."""
+    lines = list(dict.fromkeys(SANITIZER_SUMMARY.findall(output)))[: (limit + 1) // 2]
     cases = UNITTEST_FAILURE.findall(output)
     if cases:
         lines.append(cases[0][0] + (f", and {len(cases) - 1} more" if len(cases) > 1 else ""))
         lines += shorten_traceback(cases[0][1], max(1, limit - len(lines)))
     elif failure := OTHER_FAILURE.search(output):
-        first, *rest = lines_of(output[failure.start():])
+        first, *rest = lines_of(output[failure.start() :])
         lines += [first, *(line for line in rest if line.partition(" ")[0] not in NODE_DETAILS)]
     elif len(lines) < limit:
-        lines += lines_of(output)[len(lines) - limit:]
+        lines += lines_of(output)[len(lines) - limit :]
     return [line[:EXCERPT_COLUMNS] for line in lines[:limit]]
 
 

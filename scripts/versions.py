@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Lists the files that state the project's version. scripts/tidy checks that all match CMakeLists.txt."""
+
 import re
 
 SOURCE = ("CMakeLists.txt", r"^project\(mcomp VERSION (\S+)")

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A job queue. Start as many workers as you like, and kill them at any time: no job is lost, and none is counted twice.
+/** A job queue. Start as many workers as you like, and kill them at any time: no job is lost, and none is counted
+ *  twice.
  *
  *      job_queue put 1000    enqueues the numbers from 1 to 1000
  *      job_queue work        adds the square of each number to a total, forever */
@@ -31,9 +32,12 @@ static void work(struct mcomp *grid, struct mcomp_jobs *squares)
         check(mcomp_jobs_take(squares, MCOMP_NO_TIMEOUT, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error));
         mcomp_txn_reset(txn);
         check(mcomp_txn_jobs_done(txn, squares, &job, &error));
-        check(mcomp_txn_dict_add(txn, totals, "total", 5, mcomp_integer(job.value.integer * job.value.integer), 0, NULL, &error));
-        enum mcomp_status status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error); /* completes and counts the job atomically */
-        if (mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND) /* NOT_FOUND: we stalled for so long that another worker got the job */
+        check(mcomp_txn_dict_add(txn, totals, "total", 5, mcomp_integer(job.value.integer * job.value.integer), 0, NULL,
+                                 &error));
+        /* completes and counts the job atomically */
+        enum mcomp_status status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error);
+        /* NOT_FOUND: we stalled for so long that another worker got the job */
+        if (mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND)
             check(status);
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Leader election. Start several processes, each with a name: one leads and counts while the others wait. If the leader is killed, another
- *  takes over. */
+/** Leader election. Start several processes, each with a name: one leads and counts while the others wait. If the
+ *  leader is killed, another takes over. */
 #include <mcomp_lock.h>
 #include <mcomp_region.h>
 #include <stdio.h>
@@ -53,7 +53,8 @@ int main(int argc, char **argv)
     check(mcomp_lock_find(grid, "counter", &lock_address, MCOMP_TIMEOUT_DEFAULT, &error));
     for (;;) {
         /* blocks until we are the leader */
-        check(mcomp_lock_take(grid, lock_address, &(struct mcomp_lock_options){.name = argv[1]}, &leader, MCOMP_NO_TIMEOUT, &error));
+        check(mcomp_lock_take(grid, lock_address, &(struct mcomp_lock_options){.name = argv[1]}, &leader,
+                              MCOMP_NO_TIMEOUT, &error));
         lead(counter, leader, argv[1]);
         mcomp_lock_release(leader);
     }

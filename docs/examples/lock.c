@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Increments a shared counter 25 times. Any number of processes can run at once, since only the holder of the lock reads and writes the counter. */
+/** Increments a shared counter 25 times. Any number of processes can run at once, since only the holder of the lock
+ *  reads and writes the counter. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A web service that stores its sessions in the grid. Start it on several ports: every process sees all sessions, and any of them may be
- *  killed.
+/** A web service that stores its sessions in the grid. Start it on several ports: every process sees all sessions, and
+ *  any of them may be killed.
  *
  *      sessions PORT */
 #include <inttypes.h>
@@ -47,7 +47,9 @@ static void serve(int connection)
         return;
     request[bytes] = '\0';
     if (visit(request, id, &visits) == MCOMP_OK) {
-        dprintf(connection, "HTTP/1.0 200 OK\r\nSet-Cookie: session=%s; HttpOnly; SameSite=Lax\r\n\r\nvisit %" PRId64 "\n", id, visits.integer);
+        dprintf(connection,
+                "HTTP/1.0 200 OK\r\nSet-Cookie: session=%s; HttpOnly; SameSite=Lax\r\n\r\nvisit %" PRId64 "\n", id,
+                visits.integer);
     } else {
         fprintf(stderr, "%s\n", error.text);
         dprintf(connection, "HTTP/1.0 503 Service Unavailable\r\n\r\ntry again later\n");
@@ -72,7 +74,8 @@ int main(int argc, char **argv)
         return perror("cannot listen"), 1;
     signal(SIGPIPE, SIG_IGN); /* a client may disconnect before the response */
     while ((connection = accept(listener, NULL, NULL)) >= 0) {
-        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &a_second, sizeof a_second); /* do not wait forever for an idle client */
+        /* do not wait forever for an idle client */
+        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &a_second, sizeof a_second);
         serve(connection);
         close(connection);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Fills one array from several processes, and prints its sum. Start it four times: each process claims different rows. If one is killed,
- *  another redoes its rows. */
+/** Fills one array from several processes, and prints its sum. Start it four times: each process claims different rows.
+ *  If one is killed, another redoes its rows. */
 #include <mcomp_lock.h>
 #include <mcomp_region.h>
 #include <stdio.h>
@@ -19,7 +19,8 @@ static void check(enum mcomp_status status)
 }
 
 /* Fills the rows of one part and marks it as done, unless another process holds its lock. */
-static void fill(struct mcomp *grid, struct mcomp_region *table, struct mcomp_region *done, struct mcomp_region *locks, uint64_t part)
+static void fill(struct mcomp *grid, struct mcomp_region *table, struct mcomp_region *done, struct mcomp_region *locks,
+                 uint64_t part)
 {
     static double rows[PART_ROWS][COLUMNS];
     const uint64_t one = 1;
@@ -27,7 +28,8 @@ static void fill(struct mcomp *grid, struct mcomp_region *table, struct mcomp_re
     struct mcomp_txn *txn;
     uint64_t lock_address;
     check(mcomp_region_address(locks, part * sizeof one, sizeof one, &lock_address, &error));
-    enum mcomp_status status = mcomp_lock_take(grid, lock_address, &(struct mcomp_lock_options){.no_wait = 1}, &lock, MCOMP_TIMEOUT_DEFAULT, &error);
+    enum mcomp_status status = mcomp_lock_take(grid, lock_address, &(struct mcomp_lock_options){.no_wait = 1}, &lock,
+                                               MCOMP_TIMEOUT_DEFAULT, &error);
     if (status == MCOMP_DEADLINE_EXCEEDED)
         return;
     check(status);
@@ -38,7 +40,8 @@ static void fill(struct mcomp *grid, struct mcomp_region *table, struct mcomp_re
     check(mcomp_region_txn_begin(done, &txn, &error));
     check(mcomp_lock_fence(lock, txn, &error));
     check(mcomp_txn_write(txn, part * sizeof one, &one, sizeof one, &error));
-    if ((status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error)) != MCOMP_ABORTED) /* ABORTED: we stalled, and another process took over */
+    /* ABORTED: we stalled, and another process took over */
+    if ((status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error)) != MCOMP_ABORTED)
         check(status);
     mcomp_txn_end(txn);
     mcomp_lock_release(lock);
@@ -48,8 +51,10 @@ int main(void)
 {
     static double table_now[ROWS][COLUMNS];
     const struct mcomp_region_options or_open = {.or_open = 1};
-    const struct mcomp_region_options numbers = {.or_open = 1, .type = "<f8", .shape = (uint64_t[]){ROWS, COLUMNS}, .dimensions = 2};
-    const struct mcomp_region_options flags = {.or_open = 1, .type = "<u8", .shape = (uint64_t[]){PARTS}, .dimensions = 1};
+    const struct mcomp_region_options numbers = {
+        .or_open = 1, .type = "<f8", .shape = (uint64_t[]){ROWS, COLUMNS}, .dimensions = 2};
+    const struct mcomp_region_options flags = {
+        .or_open = 1, .type = "<u8", .shape = (uint64_t[]){PARTS}, .dimensions = 1};
     struct mcomp *grid;
     struct mcomp_region *table, *done, *locks;
     uint64_t is_done[PARTS], missing = PARTS;

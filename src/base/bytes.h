@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** memcpy variants that avoid slow string instructions.
  *
- *  From 4,096 bytes up, the C library's memcpy uses `rep movsb`. On AMD CPUs that is 14 times slower if the destination's page offset is 1
- *  to 31 bytes above the source's. This case is common: large malloc buffers start 16 bytes into a page, and received data follows a short
- *  header. */
+ *  From 4,096 bytes up, the C library's memcpy uses `rep movsb`. On AMD CPUs that is 14 times slower if the
+ *  destination's page offset is 1 to 31 bytes above the source's. This case is common: large malloc buffers start 16
+ *  bytes into a page, and received data follows a short header. */
 #ifndef BASE_BYTES_H
 #define BASE_BYTES_H
 
@@ -25,7 +25,8 @@ static inline void bytes_copy(void *to, const void *from, size_t bytes)
         memcpy(to, from, bytes);
 }
 
-/** memcpy for fewer than 128 bytes. Given that bound, compilers emit `rep movsq`, whose startup costs more than the copy itself. */
+/** memcpy for fewer than 128 bytes. Given that bound, compilers emit `rep movsq`, whose startup costs more than the
+ *  copy itself. */
 static inline __attribute__((always_inline)) void bytes_copy_short(void *to, const void *from, size_t bytes)
 {
     const uint8_t *in = from;

@@ -15,7 +15,8 @@
 bool durable_file_sync_directory(const char *directory)
 {
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL means that this file system cannot sync directories. */
+    /* EINVAL means that this file system cannot sync directories. */
+    bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL);
     int reason = errno;
     if (fd >= 0)
         close(fd);
@@ -87,7 +88,8 @@ static bool write_file(const char *path, const void *content, size_t bytes)
     return ok;
 }
 
-enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content, size_t bytes, struct err *err)
+enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content, size_t bytes,
+                                     struct err *err)
 {
     char path[PATH_BYTES], temporary[PATH_BYTES + 8];
     if (snprintf(path, sizeof path, "%s/%s", directory, name) >= (int)sizeof path)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Crash-safe updates of small files: after a power cut, a file has either its old or its new content. Blocking file I/O; thread-safe. */
+/** Crash-safe updates of small files: after a power cut, a file has either its old or its new content. Blocking file
+ *  I/O; thread-safe. */
 #ifndef BASE_DURABLE_FILE_H
 #define BASE_DURABLE_FILE_H
 
@@ -20,13 +21,14 @@ enum durable_result {
     DURABLE_NOT_SYNCED   /* the file has its new name, but may lose it in a power cut */
 };
 
-/** Renames a temporary file, whose content is already synced, to `path` in the same directory, and syncs that directory. Unless `replace` is set, an
- *  existing file stays, and errno is EEXIST. Sets errno on failure. */
+/** Renames a temporary file, whose content is already synced, to `path` in the same directory, and syncs that
+ *  directory. Unless `replace` is set, an existing file stays, and errno is EEXIST. Sets errno on failure. */
 MUST_CHECK enum durable_result durable_file_publish(const char *temporary, const char *path, bool replace);
 
-/** Atomically creates or replaces the file `name` in a directory, which is created if missing. The file is on disk when this returns. Uses
- *  `name`.tmp as scratch.
+/** Atomically creates or replaces the file `name` in a directory, which is created if missing. The file is on disk when
+ *  this returns. Uses `name`.tmp as scratch.
  *  Errors: those of open(2), write(2), fsync(2) and rename(2), with the path. */
-MUST_CHECK enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content, size_t bytes, struct err *err);
+MUST_CHECK enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content,
+                                                size_t bytes, struct err *err);
 
 #endif

@@ -52,8 +52,8 @@ static bool strip_last_component(char path[PATH_MAX])
     return true;
 }
 
-/** Truncates `path` to the component that denies access: the first directory we cannot enter, else the file itself, else its parent
- *  directory. Returns false if there is no such component. */
+/** Truncates `path` to the component that denies access: the first directory we cannot enter, else the file itself,
+ *  else its parent directory. Returns false if there is no such component. */
 static bool find_denying_component(char path[PATH_MAX])
 {
     for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
@@ -80,10 +80,13 @@ static void explain_denied(const char *given, char *text, size_t capacity)
     if (strlen(path) > SHOWN_PATH_BYTES)
         path[text_whole(path, SHOWN_PATH_BYTES)] = 0;
     if (st.st_uid == geteuid())
-        snprintf(text, capacity, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind, path, (unsigned)st.st_mode & 07777);
+        snprintf(text, capacity, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind,
+                 path, (unsigned)st.st_mode & 07777);
     else
-        snprintf(text, capacity, "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)", kind, path,
-                 format_user(st.st_uid, owner), format_user(geteuid(), self), kind);
+        snprintf(
+            text, capacity,
+            "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)",
+            kind, path, format_user(st.st_uid, owner), format_user(geteuid(), self), kind);
 }
 
 /** Describes the first missing directory in the path, if any. */
@@ -112,7 +115,8 @@ enum mcomp_status err_path(struct err *err, int sys_errno, const char *path, con
     va_end(args);
     enum mcomp_status code = err_sys(err, sys_errno, "%s", message);
     if (sys_errno == EROFS)
-        snprintf(hint, sizeof hint, "; choose another directory, or allow access (systemd: ReadWritePaths=; a container: a volume)");
+        snprintf(hint, sizeof hint,
+                 "; choose another directory, or allow access (systemd: ReadWritePaths=; a container: a volume)");
     else if (sys_errno == EACCES || sys_errno == EPERM)
         explain_denied(path, hint, sizeof hint);
     else if (sys_errno == ENOENT)

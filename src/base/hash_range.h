@@ -35,11 +35,13 @@ static inline bool hash_range_contains(struct hash_range range, uint32_t hash)
 /** Returns the range of part `number` of a dictionary that was created with `parts` parts, and has never been split. */
 static inline struct hash_range hash_range_of_equal_part(uint32_t number, uint32_t parts)
 {
-    uint64_t first = (((uint64_t)number << 32) + parts - 1) / parts, end = ((((uint64_t)number + 1) << 32) + parts - 1) / parts;
+    uint64_t first = (((uint64_t)number << 32) + parts - 1) / parts,
+             end = ((((uint64_t)number + 1) << 32) + parts - 1) / parts;
     return (struct hash_range){(uint32_t)first, (uint32_t)(end - 1)};
 }
 
-/** Converts a dictionary's seed to the id of its part with this range, or that id back to the seed. An unset range changes nothing. */
+/** Converts a dictionary's seed to the id of its part with this range, or that id back to the seed. An unset range
+ *  changes nothing. */
 static inline uint64_t hash_range_toggle_id(struct hash_range range, uint64_t seed_or_id)
 {
     return seed_or_id ^ ((uint64_t)range.first << 32 | range.last);

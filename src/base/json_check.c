@@ -99,11 +99,12 @@ static bool scan_string(struct json_scanner *in)
 
 /* ---- numbers ---- */
 
-/** Returns true if the digits in [at, end), of which `whole` precede the decimal point, times 10^exponent round to infinity. strtod() would need a
- *  terminated copy, and depends on the application's locale. */
+/** Returns true if the digits in [at, end), of which `whole` precede the decimal point, times 10^exponent round to
+ *  infinity. strtod() would need a terminated copy, and depends on the application's locale. */
 static bool overflows_double(const char *at, const char *end, size_t whole, int64_t exponent)
 {
-    static const char limit[] = "179769313486231580793728971405303415"; /* the first digits of 2^1024 - 2^970, which has 309 */
+    /* the first digits of 2^1024 - 2^970, which has 309 */
+    static const char limit[] = "179769313486231580793728971405303415";
     int64_t magnitude = (int64_t)whole + exponent;
     for (; at < end && (*at == '0' || *at == '.'); at++)
         magnitude -= *at == '0';
@@ -143,7 +144,8 @@ static bool scan_number(struct json_scanner *in)
     if ((accept_char(in, 'e') || accept_char(in, 'E')) && !scan_exponent(in, &exponent))
         return fail(in, "expected a digit");
     bool is_integer = in->at == digits + whole;
-    return is_integer || !overflows_double(digits, digits_end, whole, exponent) || fail(in, "number too large for a double");
+    return is_integer || !overflows_double(digits, digits_end, whole, exponent) ||
+           fail(in, "number too large for a double");
 }
 
 /* ---- arrays and objects ---- */

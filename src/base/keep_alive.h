@@ -14,13 +14,14 @@
 #endif
 #define RESEND_MS 1000 /* shortest retransmission interval that the kernel allows */
 
-/** Makes the connection fail once the peer has acknowledged neither data nor keepalive probes for `seconds` (at least 6). Until then, data
- *  is retransmitted every second, so the connection resumes as soon as the network is back; by default the interval would double up to 2
- *  minutes. Returns false and sets errno on failure.
+/** Makes the connection fail once the peer has acknowledged neither data nor keepalive probes for `seconds` (at least
+ *  6). Until then, data is retransmitted every second, so the connection resumes as soon as the network is back; by
+ *  default the interval would double up to 2 minutes. Returns false and sets errno on failure.
  *
- *  TCP_USER_TIMEOUT overrides TCP_KEEPCNT for idle connections (tcp(7)): once it has expired, one unanswered probe closes the connection.
- *  Probes therefore start at half the timeout, so that several may be lost. The timeout also fires if data is pending and the peer does not
- *  read for that long. */
+ *  TCP_USER_TIMEOUT overrides TCP_KEEPCNT for idle connections (tcp(7)): once it has expired, one unanswered probe
+ *  closes the connection.
+ *  Probes therefore start at half the timeout, so that several may be lost. The timeout also fires if data is pending
+ *  and the peer does not read for that long. */
 static inline bool enable_tcp_keepalive(int fd, int seconds)
 {
     const struct {
@@ -36,7 +37,8 @@ static inline bool enable_tcp_keepalive(int fd, int seconds)
         if (setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof options[i].value) != 0)
             return false;
     }
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms); /* older kernels do not support this option */
+    /* older kernels do not support this option */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms);
     return true;
 }
 

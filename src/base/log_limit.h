@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Log rate limiting, so that clients cannot flood the log. Each thread writes at most 10 per-connection lines a second, and reports how
- *  many it suppressed. */
+/** Log rate limiting, so that clients cannot flood the log. Each thread writes at most 10 per-connection lines a
+ *  second, and reports how many it suppressed. */
 #ifndef BASE_LOG_LIMIT_H
 #define BASE_LOG_LIMIT_H
 
@@ -17,7 +17,8 @@ struct log_limit {
 /** Returns true if another line may be logged now. `mod` is the module name to use in the `suppressed=` line. */
 bool log_limit_allow(struct log_limit *limit, const char *mod);
 
-/** Reports suppressed lines once the window has ended. Call about once a second. Returns true if a report is still pending. */
+/** Reports suppressed lines once the window has ended. Call about once a second. Returns true if a report is still
+ *  pending. */
 bool log_limit_tick(struct log_limit *limit, const char *mod);
 
 #endif

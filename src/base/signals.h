@@ -6,9 +6,9 @@
 #include <signal.h>
 #include <stdbool.h>
 
-/** Blocks all asynchronous signals in the calling thread; threads that it creates inherit the mask. Stores the old mask in *before, unless
- *  NULL. Synchronous signals such as SIGBUS stay unblocked, because the kernel would otherwise kill the process without running the
- *  handler. */
+/** Blocks all asynchronous signals in the calling thread; threads that it creates inherit the mask. Stores the old mask
+ *  in *before, unless NULL. Synchronous signals such as SIGBUS stay unblocked, because the kernel would otherwise kill
+ *  the process without running the handler. */
 void signals_block(sigset_t *before);
 
 /** Returns true if SIGTERM or SIGINT is pending, having arrived while the calling thread blocked it. */

@@ -30,6 +30,7 @@ void spin_end(struct spin *spin, uint64_t now_ns)
         return;
     if (spin->polling)
         spin->backoff_ns = spin->backoff_ns > SPIN_BACKOFF_MIN_NS ? spin->backoff_ns / 2 : 0;
-    spin->was_short = now_ns - spin->started_ns <= 2 * SPIN_NS; /* allow for the wakeup latency of a thread that slept */
+    /* allow for the wakeup latency of a thread that slept */
+    spin->was_short = now_ns - spin->started_ns <= 2 * SPIN_NS;
     spin->started_ns = 0;
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Adaptive spinning: decides whether a thread polls for an event before it sleeps.
  *
- *  DESIGN. Waking a sleeping core takes longer than most waits between a node's two processes, especially in a virtual machine. So a thread
- *  whose last wait was short polls for a while first, like KVM's halt polling, and yields the CPU between polls. If polling times out, or
- *  the core had other work, the thread backs off and sleeps immediately for a while. The backoff doubles after each failure and halves
- *  after each success. */
+ *  DESIGN. Waking a sleeping core takes longer than most waits between a node's two processes, especially in a virtual
+ *  machine. So a thread whose last wait was short polls for a while first, like KVM's halt polling, and yields the CPU
+ *  between polls. If polling times out, or the core had other work, the thread backs off and sleeps immediately for a
+ *  while. The backoff doubles after each failure and halves after each success. */
 #ifndef BASE_SPIN_H
 #define BASE_SPIN_H
 
@@ -20,7 +20,7 @@ struct spin {
     uint64_t started_ns; /* start of the current wait, or 0 if not waiting */
     uint64_t backoff_until_ns, backoff_ns;
     bool polling;
-    bool was_short;      /* the last wait was short */
+    bool was_short; /* the last wait was short */
 };
 
 /** Starts or restarts a wait. Returns true if the caller should poll, false if it should sleep immediately. */

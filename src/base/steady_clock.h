@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A clock in nanoseconds since 1970 that ignores steps of the wall clock, so its timestamps can be stored, ordered and subtracted. Its
- *  offset from the wall clock is the shift: steady time = wall time + shift, modulo 2^64. The shift is 0 until the wall clock is stepped. */
+/** A clock in nanoseconds since 1970 that ignores steps of the wall clock, so its timestamps can be stored, ordered and
+ *  subtracted. Its offset from the wall clock is the shift: steady time = wall time + shift, modulo 2^64. The shift is
+ *  0 until the wall clock is stepped. */
 #ifndef BASE_STEADY_CLOCK_H
 #define BASE_STEADY_CLOCK_H
 
@@ -22,7 +23,8 @@ static inline bool steady_clock_is_near(uint64_t a_ns, uint64_t b_ns)
     return -STEADY_CLOCK_TOLERANCE_NS <= difference_ns && difference_ns <= STEADY_CLOCK_TOLERANCE_NS;
 }
 
-/** Returns the wall time, and sets *boot_ns to CLOCK_BOOTTIME at the same instant. Repeats a reading that was interrupted. */
+/** Returns the wall time, and sets *boot_ns to CLOCK_BOOTTIME at the same instant. Repeats a reading that was
+ *  interrupted. */
 static inline uint64_t steady_clock_read_system(uint64_t *boot_ns)
 {
     for (;;) {
@@ -33,7 +35,8 @@ static inline uint64_t steady_clock_read_system(uint64_t *boot_ns)
     }
 }
 
-/** Starts the clock with the given shift, or with a larger one if that is needed to get past `after_ns`. Returns the steady time. */
+/** Starts the clock with the given shift, or with a larger one if that is needed to get past `after_ns`. Returns the
+ *  steady time. */
 static inline uint64_t steady_clock_start(struct steady_clock *clock, uint64_t shift_ns, uint64_t after_ns)
 {
     uint64_t boot_ns, utc_ns = steady_clock_read_system(&boot_ns);

@@ -29,7 +29,8 @@ static uint64_t read_boot_id(void)
 {
     uint64_t id = FNV_OFFSET_BASIS;
     if (hash_file("/proc/sys/kernel/random/boot_id", &id))
-        /* A time namespace shifts the uptime, so it is part of the id. Kernels without time namespaces lack this file. */
+        /* A time namespace shifts the uptime, so it is part of the id. Kernels without time namespaces lack this
+         * file. */
         (void)hash_file("/proc/self/timens_offsets", &id);
     else
         MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);

@@ -10,8 +10,8 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-/** Builds the address of socket `number` and returns its length. The address is in the abstract namespace: it has no file, and vanishes
- *  with its owner. */
+/** Builds the address of socket `number` and returns its length. The address is in the abstract namespace: it has no
+ *  file, and vanishes with its owner. */
 static inline socklen_t unix_socket_address(struct sockaddr_un *address, uint64_t number)
 {
     *address = (struct sockaddr_un){.sun_family = AF_UNIX};
@@ -26,7 +26,8 @@ static inline bool is_unix_socket(int fd)
     return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) == 0 && domain == AF_UNIX;
 }
 
-/** Enlarges the send buffer, if the system allows, so that a 256 KiB batch fits in one write. TCP sockets tune this automatically. */
+/** Enlarges the send buffer, if the system allows, so that a 256 KiB batch fits in one write. TCP sockets tune this
+ *  automatically. */
 static inline void unix_enlarge_send_buffer(int fd)
 {
     const int bytes = 256 << 10;

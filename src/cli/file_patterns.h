@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Tells from the command's configuration whether users have rights by name. For times when the directory's node, which knows for sure, does not serve. */
+/** Tells from the command's configuration whether users have rights by name. For times when the directory's node, which
+ *  knows for sure, does not serve. */
 #ifndef CLI_FILE_PATTERNS_H
 #define CLI_FILE_PATTERNS_H
 
@@ -8,7 +9,8 @@
 enum file_patterns {
     FILE_PATTERNS_NONE,
     FILE_PATTERNS_PRESENT,
-    FILE_PATTERNS_UNKNOWN /* the file is unreadable, or the configuration of a secured grid came from --connect, which omits the users */
+    /* the file is unreadable, or the configuration of a secured grid came from --connect, which omits the users */
+    FILE_PATTERNS_UNKNOWN
 };
 
 /** Reads the configuration again. Call it after cli_open(). */

@@ -41,7 +41,8 @@ static uint32_t count_known_nodes(const struct node_queries *queries)
 static void query_further_nodes(struct node_queries *queries)
 {
     struct node_task tasks[GRID_NODES_MAX];
-    (void)!mcomp_refresh_nodes(queries->grid, queries->timeout_ms, NULL); /* if no node responds, the queries report it */
+    /* if no node responds, the queries report it */
+    (void)!mcomp_refresh_nodes(queries->grid, queries->timeout_ms, NULL);
     queries->count = count_known_nodes(queries);
     for (uint32_t node = queries->known; node < queries->count; node++)
         tasks[node - queries->known] = (struct node_task){queries, node};
@@ -58,9 +59,11 @@ static void *run_task(void *arg)
     return NULL;
 }
 
-uint32_t grid_nodes_query_all(struct mcomp *grid, const struct config *config, uint32_t timeout_ms, node_query_fn *query, void *arg)
+uint32_t grid_nodes_query_all(struct mcomp *grid, const struct config *config, uint32_t timeout_ms,
+                              node_query_fn *query, void *arg)
 {
-    struct node_queries queries = {.grid = grid, .config = config, .timeout_ms = timeout_ms, .query = query, .arg = arg};
+    struct node_queries queries = {
+        .grid = grid, .config = config, .timeout_ms = timeout_ms, .query = query, .arg = arg};
     struct node_task tasks[GRID_NODES_MAX + 1];
     queries.known = count_known_nodes(&queries);
     for (uint32_t i = 0; i <= queries.known; i++)
@@ -75,11 +78,12 @@ void grid_nodes_cover(const struct cli *cli, struct mcomp *grid, uint64_t end)
         (void)!mcomp_refresh_nodes(grid, cli_timeout_ms(cli), NULL);
 }
 
-enum cli_exit grid_nodes_pick(const struct cli *cli, struct mcomp *grid, const struct config *config, const char *text, uint32_t *node)
+enum cli_exit grid_nodes_pick(const struct cli *cli, struct mcomp *grid, const struct config *config, const char *text,
+                              uint32_t *node)
 {
     uint64_t number;
-    if (units_parse_integer(text, &number, NULL) == MCOMP_OK && number >= config_listed_nodes(config) && number < GRID_NODES_MAX &&
-        mcomp_refresh_nodes(grid, cli_timeout_ms(cli), NULL) == MCOMP_OK)
+    if (units_parse_integer(text, &number, NULL) == MCOMP_OK && number >= config_listed_nodes(config) &&
+        number < GRID_NODES_MAX && mcomp_refresh_nodes(grid, cli_timeout_ms(cli), NULL) == MCOMP_OK)
         config_copy_added_nodes(config, &grid->config);
     return snapshot_pick_node(cli, config, text, node);
 }
@@ -89,7 +93,8 @@ void grid_nodes_update_config(const struct cli *cli, const struct config *config
     const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION, .max_sessions = 1};
     uint32_t timeout_ms = cli_timeout_ms(cli) < SERVER_WAIT_MS ? cli_timeout_ms(cli) : SERVER_WAIT_MS;
     struct mcomp *grid = NULL;
-    if (mcomp_open(&grid, config->path, &options, NULL) == MCOMP_OK && mcomp_refresh_nodes(grid, timeout_ms, NULL) == MCOMP_OK)
+    if (mcomp_open(&grid, config->path, &options, NULL) == MCOMP_OK &&
+        mcomp_refresh_nodes(grid, timeout_ms, NULL) == MCOMP_OK)
         config_copy_added_nodes(config, &grid->config);
     else
         config_raise_node_count(config, config_listed_nodes(config));

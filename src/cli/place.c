@@ -16,13 +16,15 @@ static void copy_region_name(const struct arg_place *place, char name[MCOMP_REGI
 }
 
 /** Converts place->address from a region offset to a grid address, and checks that *length fits in the region. */
-static enum cli_exit resolve_offset(const struct cli *cli, const struct mcomp_region_info *info, struct arg_place *place, uint64_t *length)
+static enum cli_exit resolve_offset(const struct cli *cli, const struct mcomp_region_info *info,
+                                    struct arg_place *place, uint64_t *length)
 {
     uint64_t offset = place->address, requested = length && *length != ARG_ALL ? *length : 0;
     if (offset > info->bytes || requested > info->bytes - offset) {
         struct err err;
-        (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not fit in region %s, which has %" PRIu64 " bytes", requested,
-                      offset, info->name, info->bytes);
+        (void)err_set(&err, MCOMP_OUT_OF_RANGE,
+                      "%" PRIu64 " bytes from byte %" PRIu64 " on do not fit in region %s, which has %" PRIu64 " bytes",
+                      requested, offset, info->name, info->bytes);
         return cli_fail_err(cli, &err);
     }
     place->address = info->address + offset;
@@ -49,7 +51,8 @@ enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct ar
     struct mcomp_error error;
     if (!place->region) {
         uint64_t end;
-        bool is_open_ended = __builtin_add_overflow(place->address, length && *length ? *length : 1, &end) || (length && *length == ARG_ALL);
+        bool is_open_ended = __builtin_add_overflow(place->address, length && *length ? *length : 1, &end) ||
+                             (length && *length == ARG_ALL);
         grid_nodes_cover(cli, grid, is_open_ended ? UINT64_MAX : end);
         return resolve_address(cli, mcomp_total_size(grid), place, length);
     }
@@ -80,14 +83,21 @@ static void suggest_structure(const struct region_directory *directory, const ch
     }
 }
 
-enum mcomp_status place_read_snapshot_directory(struct snapshot_reader *reader, struct region_directory *directory, struct err *err)
+enum mcomp_status place_read_snapshot_directory(struct snapshot_reader *reader, struct region_directory *directory,
+                                                struct err *err)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
-    struct region_source source = {snapshot_initial_nodes(header) * header->segment_size, header->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
+    struct region_source source = {snapshot_initial_nodes(header) * header->segment_size,
+                                   header->segment_size,
+                                   UINT64_MAX,
+                                   read_snapshot,
+                                   reader,
+                                   NULL};
     return region_directory_read(directory, &source, err);
 }
 
-enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
+enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name,
+                                             struct mcomp_region_info *info, struct err *err)
 {
     struct region_directory directory;
     const struct region_entry *entry;
@@ -106,7 +116,8 @@ enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, con
     return status;
 }
 
-enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length)
+enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place,
+                                        uint64_t *length)
 {
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region_info info;
@@ -114,5 +125,6 @@ enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_r
     if (!place->region)
         return resolve_address(cli, snapshot_reader_grid_bytes(reader), place, length);
     copy_region_name(place, name);
-    return place_find_snapshot_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length) : cli_fail_err(cli, &err);
+    return place_find_snapshot_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length)
+                                                                             : cli_fail_err(cli, &err);
 }

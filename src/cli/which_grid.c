@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Selects the grid for a command from --config, --connect, MCOMP_URL, the default files or the default address, in that order. */
+/** Selects the grid for a command from --config, --connect, MCOMP_URL, the default files or the default address, in
+ *  that order. */
 #include <stdlib.h>
 
 #include "cli/cli.h"
@@ -17,8 +18,9 @@ enum cli_exit cli_refuse_connect(const struct cli *cli)
 /** Exports the URL's certificate paths, so that every handle that this process opens uses them. */
 static bool set_certificates(const struct url *url)
 {
-    return (!url->ca || setenv("MCOMP_CA", url->ca, 1) == 0) && (!url->cert || setenv("MCOMP_CERT", url->cert, 1) == 0) &&
-        (!url->key || setenv("MCOMP_KEY", url->key, 1) == 0);
+    return (!url->ca || setenv("MCOMP_CA", url->ca, 1) == 0) &&
+           (!url->cert || setenv("MCOMP_CERT", url->cert, 1) == 0) &&
+           (!url->key || setenv("MCOMP_KEY", url->key, 1) == 0);
 }
 
 static enum cli_exit apply_url(struct cli *cli, const char *name)
@@ -61,14 +63,16 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
 enum cli_exit cli_connect(const struct cli *cli)
 {
     static bool connected;
-    struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION, .timeout_ms = cli_timeout_ms(cli),
+    struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION,
+                                    .timeout_ms = cli_timeout_ms(cli),
                                     .connect_timeout_ms = cli->url.connect_timeout_ms};
     struct mcomp_error error = {0};
     struct err err;
     char *text;
     if (!cli->connect || connected)
         return CLI_DONE;
-    if ((cli->is_default_grid ? default_grid_discover(&options, &text, &error) : discover_config(&cli->url, &options, &text, &error)) != MCOMP_OK)
+    if ((cli->is_default_grid ? default_grid_discover(&options, &text, &error)
+                              : discover_config(&cli->url, &options, &text, &error)) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);

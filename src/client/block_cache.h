@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A cache of freed memory blocks, for allocations that last as long as one call. Not thread-safe.
  *
- *  malloc() has a fast path for only a few blocks of each size, which a pipelining client exceeds. Blocks come from malloc(), so free() also works. */
+ *  malloc() has a fast path for only a few blocks of each size, which a pipelining client exceeds. Blocks come from
+ *  malloc(), so free() also works. */
 #ifndef CLIENT_BLOCK_CACHE_H
 #define CLIENT_BLOCK_CACHE_H
 
 #include <stdlib.h>
 
 #define BLOCK_BYTES_MIN ((size_t)512)
-#define BLOCK_CLASSES 5u                       /* each has twice the size of the previous one; larger blocks are not cached */
+#define BLOCK_CLASSES 5u /* each has twice the size of the previous one; larger blocks are not cached */
 #define BLOCK_CACHE_BYTES_MAX ((size_t)1 << 20)
 
 struct cached_block {

@@ -24,8 +24,9 @@ static void on_call_complete(void *arg, const struct mcomp_completion *completio
         *call->error = *completion->error;
 }
 
-static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel, uint32_t timeout_ms,
-                                                uint64_t *value, struct mcomp_error *error)
+static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submission *submission,
+                                                const _Atomic bool *cancel, uint32_t timeout_ms, uint64_t *value,
+                                                struct mcomp_error *error)
 {
     const struct operation *operation = &operations[submission->kind];
     struct sync_call call = {.error = error};
@@ -36,7 +37,9 @@ static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submi
     submission->callback = on_call_complete;
     submission->arg = &call;
     submission->timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
+    submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT
+                                  ? NEVER
+                                  : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
     status = pool_acquire(grid, &queue, submission->timeout_ms, submission->deadline_ns, error);
     if (status != MCOMP_OK)
         return plan_mark_not_done(submission, status, error);
@@ -54,19 +57,20 @@ static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submi
     return status;
 }
 
-enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
+enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value,
+                            struct mcomp_error *error)
 {
     return run_call(grid, submission, NULL, timeout_ms, value, error);
 }
 
-enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel, uint32_t timeout_ms,
-                                        struct mcomp_error *error)
+enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel,
+                                        uint32_t timeout_ms, struct mcomp_error *error)
 {
     return run_call(grid, submission, cancel, timeout_ms, NULL, error);
 }
 
-enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take, void *arg, uint32_t timeout_ms,
-                            struct mcomp_error *error)
+enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take,
+                            void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct query query = query_create(kind, message, take, arg);
     struct submission submission = {.kind = kind, .node = node, .query = &query};
@@ -76,44 +80,53 @@ enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node
 /* ---- reads, writes and atomic operations ---- */
 
 /* This function and the next are not inlined, so that the direct-read fast path need not save their registers. */
-static __attribute__((noinline)) enum mcomp_status read_general(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
-                                                               struct mcomp_error *error)
+static __attribute__((noinline)) enum mcomp_status read_general(struct mcomp *grid, uint64_t address, void *buffer,
+                                                                size_t length, uint32_t timeout_ms,
+                                                                struct mcomp_error *error)
 {
-    if ((length == 8 && direct_read(grid, address, buffer, 8)) || direct_read_with_retries(grid, address, buffer, length))
+    if ((length == 8 && direct_read(grid, address, buffer, 8)) ||
+        direct_read_with_retries(grid, address, buffer, length))
         return MCOMP_OK;
     struct submission submission = {.kind = WIRE_OP_READ, .address = address, .length = length, .data = buffer};
     return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
-static __attribute__((noinline)) enum mcomp_status read_64_bytes(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
-                                                           struct mcomp_error *error)
+static __attribute__((noinline)) enum mcomp_status read_64_bytes(struct mcomp *grid, uint64_t address, void *buffer,
+                                                                 size_t length, uint32_t timeout_ms,
+                                                                 struct mcomp_error *error)
 {
-    return direct_read(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_general(grid, address, buffer, length, timeout_ms, error);
+    return direct_read(grid, address, buffer, READER_SHORT_BYTES)
+               ? MCOMP_OK
+               : read_general(grid, address, buffer, length, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
+                             struct mcomp_error *error)
 {
     if (__builtin_expect(length != READER_SHORT_BYTES, 0))
         return read_general(grid, address, buffer, length, timeout_ms, error);
-    return direct_read_single_node(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_64_bytes(grid, address, buffer, length, timeout_ms, error);
+    return direct_read_single_node(grid, address, buffer, READER_SHORT_BYTES)
+               ? MCOMP_OK
+               : read_64_bytes(grid, address, buffer, length, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_write(struct mcomp *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
-                              struct mcomp_error *error)
+enum mcomp_status mcomp_write(struct mcomp *grid, uint64_t address, const void *data, size_t length,
+                              uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct submission submission = {.kind = WIRE_OP_WRITE, .address = address, .length = length, .data = (void *)data};
     return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
-enum mcomp_status mcomp_fetch_add(struct mcomp *grid, uint64_t address, uint64_t delta, uint64_t *before, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_fetch_add(struct mcomp *grid, uint64_t address, uint64_t delta, uint64_t *before,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct submission submission = {.kind = WIRE_OP_FETCH_ADD, .address = address, .length = ATOMIC_WORD_BYTES, .operand = delta};
+    struct submission submission = {
+        .kind = WIRE_OP_FETCH_ADD, .address = address, .length = ATOMIC_WORD_BYTES, .operand = delta};
     return call_sync(grid, &submission, timeout_ms, before, error);
 }
 
-enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, uint64_t expected, uint64_t desired, uint64_t *found,
-                                         uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, uint64_t expected, uint64_t desired,
+                                         uint64_t *found, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct submission submission = swap_submission(address, expected, desired);
     return call_sync(grid, &submission, timeout_ms, found, error);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Internal API for mcomp's own programs: declares whether a program uses the end of the grid, where the region directory is or would be created. */
+/** Internal API for mcomp's own programs: declares whether a program uses the end of the grid, where the region
+ *  directory is or would be created. */
 #ifndef CLIENT_END_USE_H
 #define CLIENT_END_USE_H
 
@@ -7,7 +8,9 @@
 
 enum grid_end_usage {
     END_USE_UNKNOWN,
-    END_USE_OWN, /* the program stores its own data at the end of the grid; nodes refuse to create a directory there, even after it exits */
+    /* the program stores its own data at the end of the grid; nodes refuse to create a directory there, even after it
+     * exits */
+    END_USE_OWN,
     END_USE_NONE /* no program uses the end of the grid any more */
 };
 

@@ -23,8 +23,10 @@ static bool parse_optional(struct config_endpoint *endpoint, const char *text)
 static bool append_node_locked(struct mcomp *grid, uint32_t number, const Mcomp__V1__AddedNode *added)
 {
     struct config_node node = {0};
-    if (endpoint_parse(&node.address, added->address, NULL) != MCOMP_OK || !parse_optional(&node.snapshot_address, added->snapshot_address) ||
-        !parse_optional(&node.second_address, added->second_address) || !parse_optional(&node.second_snapshot_address, added->second_snapshot_address))
+    if (endpoint_parse(&node.address, added->address, NULL) != MCOMP_OK ||
+        !parse_optional(&node.snapshot_address, added->snapshot_address) ||
+        !parse_optional(&node.second_address, added->second_address) ||
+        !parse_optional(&node.second_snapshot_address, added->second_snapshot_address))
         return false;
     if (grid->targets_processes)
         grid_select_process(grid, &node);
@@ -45,7 +47,8 @@ static bool learn_nodes(struct mcomp *grid, const Mcomp__V1__StatusResult *resul
     for (uint32_t node = config_listed_nodes(&grid->config); node < count; node++)
         if (!append_node_locked(grid, node, result->added_nodes[node - grid->config.nodes]))
             return false;
-    uint32_t listed = config_listed_nodes(&grid->config); /* a process that does not serve its node reports the count, but no addresses */
+    /* a process that does not serve its node reports the count, but no addresses */
+    uint32_t listed = config_listed_nodes(&grid->config);
     config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     config_raise_node_count(&grid->config, (uint32_t)count);
     return true;
@@ -64,7 +67,8 @@ static void on_completed(void *arg, const struct mcomp_completion *completion)
     struct refresh *refresh = arg;
     const struct mcomp_error *failure = completion->error;
     if (!refresh->is_done && refresh->status == MCOMP_OK && completion->status != MCOMP_OK)
-        refresh->status = error_set(refresh->error, completion->status, failure->sys_errno, failure->node, "%s", failure->text);
+        refresh->status =
+            error_set(refresh->error, completion->status, failure->sys_errno, failure->node, "%s", failure->text);
 }
 
 /* Uses the first response. Any will do, since a new node serves only after all others know of it. */
@@ -79,7 +83,8 @@ enum mcomp_status mcomp_refresh_nodes(struct mcomp *grid, uint32_t timeout_ms, s
     if (status != MCOMP_OK)
         return status;
     for (uint32_t node = 0, count = mcomp_total_nodes(grid); status == MCOMP_OK && node < count; node++)
-        status = submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = node, .query = &query}, timeout_ms, on_completed, &refresh, error);
+        status = submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = node, .query = &query},
+                              timeout_ms, on_completed, &refresh, error);
     while (status == MCOMP_OK && !refresh.is_done && mcomp_queue_pending(queue) > 0)
         (void)mcomp_queue_run(queue, -1);
     if (status == MCOMP_OK && !refresh.is_done)
@@ -95,13 +100,15 @@ static bool handle_single_status(const struct query *query, const Mcomp__V1__Res
     return learn_nodes(query->arg, response->node_status);
 }
 
-enum mcomp_status queue_refresh_nodes(struct mcomp_queue *queue, uint32_t node, struct nodes_query *state, uint32_t timeout_ms, mcomp_callback callback,
-                                      void *arg, struct mcomp_error *error)
+enum mcomp_status queue_refresh_nodes(struct mcomp_queue *queue, uint32_t node, struct nodes_query *state,
+                                      uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                      struct mcomp_error *error)
 {
     state->request = (Mcomp__V1__StatusQuery)MCOMP__V1__STATUS_QUERY__INIT;
     state->request.added_nodes = true;
     state->query = query_create(WIRE_OP_STATUS, &state->request, handle_single_status, queue->grid);
-    return submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = node, .query = &state->query}, timeout_ms, callback, arg, error);
+    return submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = node, .query = &state->query},
+                        timeout_ms, callback, arg, error);
 }
 
 uint32_t mcomp_total_nodes(const struct mcomp *grid)

@@ -14,62 +14,70 @@
 
 #define GRID_CLIENT_NAME_BYTES 64u /* maximum length of Hello.client and Hello.program */
 #define GRID_LIBRARY "libmcomp/" MCOMP_VERSION
-#define RECEIVE_BUFFER_SETS 64u    /* per-CPU receive buffers; additional CPUs share them */
+#define RECEIVE_BUFFER_SETS 64u /* per-CPU receive buffers; additional CPUs share them */
 
 struct conn;
 struct impersonation;
 struct wire_response;
 
 struct mcomp {
-    struct reader *_Atomic only_reader;       /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
-    /* Direct reader of each node, or reader_none if it is not local. Readers live as long as the handle. Placed near the start, for cheap
-     * addressing. */
+    /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
+    struct reader *_Atomic only_reader;
+    /* Direct reader of each node, or reader_none if it is not local. Readers live as long as the handle. Placed near
+     * the start, for cheap addressing. */
     struct reader *_Atomic reader[GRID_NODES_MAX + 1];
-    struct config config;                     /* constant after mcomp_open(), except for added nodes, which are appended under `lock` */
-    _Atomic uint64_t bytes;                   /* end of the valid addresses: the size of all listed nodes */
-    struct split_size segment;                /* segment size, in the form that split.h needs */
+    struct config config;   /* constant after mcomp_open(), except for added nodes, which are appended under `lock` */
+    _Atomic uint64_t bytes; /* end of the valid addresses: the size of all listed nodes */
+    struct split_size segment;                    /* segment size, in the form that split.h needs */
     char client_name[GRID_CLIENT_NAME_BYTES + 1]; /* for logs */
-    char program[GRID_CLIENT_NAME_BYTES + 1]; /* the name given by the user, or else the program's name */
+    char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name given by the user, or else the program's name */
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
     bool retry_writes;
-    uint8_t end_use;                          /* enum grid_end_usage */
-    _Atomic uint64_t *segment_ids;            /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
+    uint8_t end_use;               /* enum grid_end_usage */
+    _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
 
-    _Atomic uint64_t region_epochs[GRID_NODES_MAX]; /* last epoch reported by each node (region_io.h), 0 until contacted */
-    struct direct_reads *local;               /* owned; NULL if direct reads are disabled */
-    bool unix_sockets;                        /* use Unix sockets for nodes on this machine */
-    _Atomic bool by_unix[GRID_NODES_MAX];     /* the last connection to each node used a Unix socket */
-    _Atomic bool migrates[GRID_NODES_MAX];    /* per node: its last HelloResult reported that it migrates structures */
-    struct tls_context *security;             /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
-    struct impersonation *impersonation;      /* owned; NULL unless opened by grid_open_as() */
-    uint64_t tick_ns;                         /* maximum lag of the coarse clock */
-    struct address_cache *address_cache;      /* owned; address cache for failover (route.h). NULL if nodes have one process */
-    bool targets_processes;                   /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
-    bool targets_second;                      /* with targets_processes: connects to the second processes */
-    struct discovery *discovery;              /* borrowed; like the next field, set only in the temporary handle that discovers the grid */
+    /* last epoch reported by each node (region_io.h), 0 until contacted */
+    _Atomic uint64_t region_epochs[GRID_NODES_MAX];
+    struct direct_reads *local;            /* owned; NULL if direct reads are disabled */
+    bool unix_sockets;                     /* use Unix sockets for nodes on this machine */
+    _Atomic bool by_unix[GRID_NODES_MAX];  /* the last connection to each node used a Unix socket */
+    _Atomic bool migrates[GRID_NODES_MAX]; /* per node: its last HelloResult reported that it migrates structures */
+    struct tls_context *security; /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
+    struct impersonation *impersonation; /* owned; NULL unless opened by grid_open_as() */
+    uint64_t tick_ns;                    /* maximum lag of the coarse clock */
+    /* owned; address cache for failover (route.h). NULL if nodes have one process */
+    struct address_cache *address_cache;
+    /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
+    bool targets_processes;
+    bool targets_second; /* with targets_processes: connects to the second processes */
+    /* borrowed; like the next field, set only in the temporary handle that discovers the grid */
+    struct discovery *discovery;
     /* Called for responses to Hello and to reads. */
-    enum mcomp_status (*on_discovery_response)(const struct conn *conn, const struct wire_response *response, struct err *err);
+    enum mcomp_status (*on_discovery_response)(const struct conn *conn, const struct wire_response *response,
+                                               struct err *err);
     struct txn_queueing turns;                /* serializes this handle's conflicting transactions */
     _Atomic(struct lock_dispatcher *) locker; /* owned; NULL until the first lock is taken */
     _Atomic(struct receive_buffers *) receive_buffers[RECEIVE_BUFFER_SETS]; /* owned; per CPU, NULL until first used */
 
     pthread_mutex_t lock;          /* guards the fields below; held only briefly, never while blocking */
     pthread_cond_t queue_returned; /* signalled when a queue returns to the pool; uses the monotonic clock */
-    struct mcomp_queue *idle;      /* owned; most recently used first, since its connections are the most likely to be alive */
-    uint32_t pooled;               /* number of pooled queues, idle or in use */
+    /* owned; most recently used first, since its connections are the most likely to be alive */
+    struct mcomp_queue *idle;
+    uint32_t pooled; /* number of pooled queues, idle or in use */
 };
 
 /* ---- grid.c ---- */
 
 /** The source of a configuration. */
 struct grid_source {
-    const char *path;      /* NULL for the default file */
-    const char *text;      /* the file's contents, in which case `path` is used only in messages; NULL to read the file */
+    const char *path; /* NULL for the default file */
+    const char *text; /* the file's contents, in which case `path` is used only in messages; NULL to read the file */
     const struct url *url; /* provides certificate paths; may be NULL */
 };
 
 /** Opens a grid from a configuration file or text, like mcomp_open(). */
-enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error);
+enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options,
+                            struct mcomp_error *error);
 
 /** Reduces a node's addresses to the one process that a handle from mcomp_open_processes() connects to. */
 void grid_select_process(const struct mcomp *grid, struct config_node *node);
@@ -77,8 +85,8 @@ void grid_select_process(const struct mcomp *grid, struct config_node *node);
 /* ---- error.c ---- */
 
 /** Fills *error, which may be NULL, and clears its spans. Returns `status`. */
-enum mcomp_status error_set(struct mcomp_error *error, enum mcomp_status status, int sys_errno, uint32_t node, const char *format, ...)
-    PRINTF_LIKE(5, 6);
+enum mcomp_status error_set(struct mcomp_error *error, enum mcomp_status status, int sys_errno, uint32_t node,
+                            const char *format, ...) PRINTF_LIKE(5, 6);
 enum mcomp_status error_from(struct mcomp_error *error, uint32_t node, const struct err *err);
 
 /** Sets an "out of memory" error, and returns its status. */

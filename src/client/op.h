@@ -64,13 +64,15 @@ struct op *op_at(const struct mcomp_queue *queue, size_t i);
 /** Detaches a piece from its operation. A queued piece is never sent; the response to a sent one is ignored. */
 void op_withdraw_piece(struct piece *piece);
 
-/** Records the reason for the operation's failure, unless one is already recorded. `conn` identifies the node at fault, and may be NULL. */
+/** Records the reason for the operation's failure, unless one is already recorded. `conn` identifies the node at fault,
+ *  and may be NULL. */
 void op_record_failure(struct op *op, const struct conn *conn, const struct err *reason);
 
 /** Fills the queue's error for a failed operation, except for the spans, and returns it. */
 struct mcomp_error *op_error(const struct op *op);
 
-/** Frees an operation that has no pieces left, and calls its callback. `error` is the completed op_error(), or NULL on success. */
+/** Frees an operation that has no pieces left, and calls its callback. `error` is the completed op_error(), or NULL on
+ *  success. */
 static inline void op_finish(struct op *op, struct mcomp_error *error)
 {
     struct mcomp_queue *queue = op->queue;

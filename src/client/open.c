@@ -6,8 +6,8 @@
 #include "client/conn/discover.h"
 
 /** Opens a grid from a discovered configuration, which lists only nodes that have joined. */
-static enum mcomp_status open_discovered(struct mcomp **grid, const char *text, const struct url *url, const struct mcomp_options *options,
-                                         struct mcomp_error *error)
+static enum mcomp_status open_discovered(struct mcomp **grid, const char *text, const struct url *url,
+                                         const struct mcomp_options *options, struct mcomp_error *error)
 {
     enum mcomp_status status = grid_open(grid, &(struct grid_source){"the grid", text, url}, options, error);
     if (status == MCOMP_OK)
@@ -16,12 +16,14 @@ static enum mcomp_status open_discovered(struct mcomp **grid, const char *text, 
 }
 
 /** Discovers and opens the grid at the URL's addresses. Values in the URL fill in options that are unset. */
-static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, const struct mcomp_options *options, struct mcomp_error *error)
+static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, const struct mcomp_options *options,
+                                  struct mcomp_error *error)
 {
     struct mcomp_options effective = options ? *options : (struct mcomp_options){0};
     char *text;
     effective.timeout_ms = effective.timeout_ms ? effective.timeout_ms : url->timeout_ms;
-    effective.connect_timeout_ms = effective.connect_timeout_ms ? effective.connect_timeout_ms : url->connect_timeout_ms;
+    effective.connect_timeout_ms =
+        effective.connect_timeout_ms ? effective.connect_timeout_ms : url->connect_timeout_ms;
     effective.client_name = effective.client_name ? effective.client_name : url->client_name;
     enum mcomp_status status = discover_config(url, &effective, &text, error);
     if (status != MCOMP_OK)
@@ -31,8 +33,8 @@ static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, co
     return status;
 }
 
-static enum mcomp_status parse_and_open(struct mcomp **grid, const char *text, const char *name, const struct mcomp_options *options,
-                                        struct mcomp_error *error)
+static enum mcomp_status parse_and_open(struct mcomp **grid, const char *text, const char *name,
+                                        const struct mcomp_options *options, struct mcomp_error *error)
 {
     struct url url;
     struct err err;
@@ -43,7 +45,8 @@ static enum mcomp_status parse_and_open(struct mcomp **grid, const char *text, c
     return status;
 }
 
-static enum mcomp_status open_default_grid(struct mcomp **grid, const struct mcomp_options *options, struct mcomp_error *error)
+static enum mcomp_status open_default_grid(struct mcomp **grid, const struct mcomp_options *options,
+                                           struct mcomp_error *error)
 {
     char *text;
     enum mcomp_status status = default_grid_discover(options, &text, error);
@@ -54,7 +57,8 @@ static enum mcomp_status open_default_grid(struct mcomp **grid, const struct mco
     return status;
 }
 
-enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const struct mcomp_options *options, struct mcomp_error *error)
+enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const struct mcomp_options *options,
+                             struct mcomp_error *error)
 {
     if (!config_path && default_grid_applies())
         return open_default_grid(grid, options, error);
@@ -65,7 +69,8 @@ enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const
     return grid_open(grid, &(struct grid_source){.path = config_path}, options, error);
 }
 
-enum mcomp_status mcomp_connect(struct mcomp **grid, const char *addresses, const struct mcomp_options *options, struct mcomp_error *error)
+enum mcomp_status mcomp_connect(struct mcomp **grid, const char *addresses, const struct mcomp_options *options,
+                                struct mcomp_error *error)
 {
     if (is_url(addresses))
         return parse_and_open(grid, addresses, "connection string", options, error);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Declares the functions used in the table in operations.c, grouped by the file that defines them. See struct operation for their contracts. */
+/** Declares the functions used in the table in operations.c, grouped by the file that defines them. See struct
+ *  operation for their contracts. */
 #ifndef CLIENT_OPERATION_FUNCTIONS_H
 #define CLIENT_OPERATION_FUNCTIONS_H
 
@@ -7,15 +8,19 @@
 
 /* ---- helpers ---- */
 
-/** Marks the whole range of a rejected call as not done in *error. The rest of *error must be filled already; it may be NULL. Returns `status`. */
-enum mcomp_status plan_mark_not_done(const struct submission *submission, enum mcomp_status status, struct mcomp_error *error);
+/** Marks the whole range of a rejected call as not done in *error. The rest of *error must be filled already; it may be
+ *  NULL. Returns `status`. */
+enum mcomp_status plan_mark_not_done(const struct submission *submission, enum mcomp_status status,
+                                     struct mcomp_error *error);
 
-/** Allocates the operation's request (piece) for one node, and selects its connection. Returns NULL if out of memory. */
+/** Allocates the operation's request (piece) for one node, and selects its connection. Returns NULL if out of
+ *  memory. */
 struct piece *plan_add_piece(struct op *op, uint32_t node);
 
 /* ---- table entries ---- */
 
-/* plan.c: check that a range is inside the grid, check that it is also on one node, and split it into one piece per node. */
+/* plan.c: check that a range is inside the grid, check that it is also on one node, and split it into one piece per
+ * node. */
 enum mcomp_status plan_check_range(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 enum mcomp_status plan_check_word(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 bool plan_range(struct op *op, const struct submission *submission);
@@ -71,7 +76,8 @@ bool run_plan_step(struct op *op, const struct submission *submission);
 bool run_plan_add(struct op *op, const struct submission *submission);
 bool run_plan_swap(struct op *op, const struct submission *submission);
 
-/* txn_message.c: encodes Prepare and Execute (votes), and Decide and Resolve. Decisions with the same outcome are batched if they return no data. */
+/* txn_message.c: encodes Prepare and Execute (votes), and Decide and Resolve. Decisions with the same outcome are
+ * batched if they return no data. */
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 uint8_t *txn_encode_other(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool txn_can_batch(const struct piece *first, const struct piece *second);

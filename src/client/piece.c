@@ -34,7 +34,8 @@ bool slots_grow(struct slots *slots)
     union slot *chunk = chunks_grow(&slots->chunks, SLOTS_CHUNK * sizeof *chunk);
     if (!chunk)
         return false;
-    /* Low indexes are handed out first. Slot 0 is never used: its ids are reserved for Hello and for responses without an id. */
+    /* Low indexes are handed out first. Slot 0 is never used: its ids are reserved for Hello and for responses without
+     * an id. */
     for (uint32_t i = SLOTS_CHUNK; i-- > (base == 0 ? 1u : 0u);) {
         struct piece *piece = &chunk[i].piece;
         piece->id = (uint64_t)(base + i) << ID_GENERATION_BITS;

@@ -12,7 +12,8 @@
 #define ID_HELLO 1u      /* lower than any piece id */
 #define SLOTS_CHUNK 128u /* pieces per chunk */
 
-/** Drops the piece's reference to a payload that is sent from outside the send buffer, and frees the payload if the piece owns it. */
+/** Drops the piece's reference to a payload that is sent from outside the send buffer, and frees the payload if the
+ *  piece owns it. */
 static inline void piece_release_frame(struct piece *piece)
 {
     if (piece->owned)
@@ -35,7 +36,8 @@ void chunks_close(struct chunks *chunks);
 /** Allocates another chunk of free pieces. Returns false if out of memory. */
 bool slots_grow(struct slots *slots);
 
-/** Takes a piece from the free list, which must not be empty, and appends it to the operation. Does not queue it on the connection. */
+/** Takes a piece from the free list, which must not be empty, and appends it to the operation. Does not queue it on the
+ *  connection. */
 static inline struct piece *piece_alloc(struct slots *slots, struct op *op, struct conn *conn, enum wire_op kind)
 {
     struct piece *piece = slots->free;
@@ -46,7 +48,8 @@ static inline struct piece *piece_alloc(struct slots *slots, struct op *op, stru
     piece->state = PIECE_WAITING;
     piece->kind = (uint8_t)kind;
     piece->owned = piece->changes = piece->unanswerable = piece->has_crc = false;
-    piece->range.address = piece->range.zeros = 0; /* `range` is the union's largest member; other fields are set before use */
+    /* `range` is the union's largest member; other fields are set before use */
+    piece->range.address = piece->range.zeros = 0;
     piece->range.data = NULL;
     TAILQ_INSERT_TAIL(&op->pieces, piece, of_op);
     return piece;
@@ -99,13 +102,15 @@ uint64_t piece_long_request_bytes(const struct piece *piece, uint64_t max_messag
 /** Returns how many bytes of a queued piece fit into the next request. */
 static inline uint64_t piece_request_bytes(const struct piece *piece, uint64_t max_message)
 {
-    return piece->length <= max_message && !piece->op->multi ? piece->length : piece_long_request_bytes(piece, max_message);
+    return piece->length <= max_message && !piece->op->multi ? piece->length
+                                                             : piece_long_request_bytes(piece, max_message);
 }
 
 /** Splits the first `bytes` bytes off the queued piece `rest`, into a new piece. Returns NULL if out of memory. */
 struct piece *piece_split(struct piece *rest, uint64_t bytes);
 
-/** Encodes a request at `out`, or into a separate allocation if it is too large. Returns the new end of `out`, or NULL if out of memory. */
+/** Encodes a request at `out`, or into a separate allocation if it is too large. Returns the new end of `out`, or NULL
+ *  if out of memory. */
 uint8_t *piece_put_request(uint8_t *out, struct piece *piece, uint32_t timeout_ms, Mcomp__V1__Request *request);
 
 static inline struct piece *slots_at(const struct slots *slots, uint32_t index)

@@ -5,7 +5,8 @@
 
 /* ---- checks ---- */
 
-enum mcomp_status plan_mark_not_done(const struct submission *submission, enum mcomp_status status, struct mcomp_error *error)
+enum mcomp_status plan_mark_not_done(const struct submission *submission, enum mcomp_status status,
+                                     struct mcomp_error *error)
 {
     if (!error)
         return status;
@@ -21,7 +22,8 @@ enum mcomp_status plan_check_range(const struct mcomp *grid, struct submission *
 {
     if (split_in_grid(grid->bytes, submission->address, submission->length))
         return MCOMP_OK;
-    error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE, "%" PRIu64 " bytes at 0x%" PRIx64 " do not fit in the grid of %" PRIu64 " bytes (0x%" PRIx64 ")",
+    error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE,
+              "%" PRIu64 " bytes at 0x%" PRIx64 " do not fit in the grid of %" PRIu64 " bytes (0x%" PRIx64 ")",
               submission->length, submission->address, grid->bytes, grid->bytes);
     return plan_mark_not_done(submission, MCOMP_OUT_OF_RANGE, error);
 }
@@ -29,11 +31,13 @@ enum mcomp_status plan_check_range(const struct mcomp *grid, struct submission *
 enum mcomp_status plan_check_word(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error)
 {
     enum mcomp_status status = plan_check_range(grid, submission, error);
-    if (status != MCOMP_OK || split_on_node(&grid->segment, submission->address, submission->length) == submission->length)
+    if (status != MCOMP_OK ||
+        split_on_node(&grid->segment, submission->address, submission->length) == submission->length)
         return status;
     uint32_t node = split_node(&grid->segment, submission->address);
     error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-              "the word at 0x%" PRIx64 " spans nodes %" PRIu32 " and %" PRIu32 "; it must be on a single node", submission->address, node, node + 1);
+              "the word at 0x%" PRIx64 " spans nodes %" PRIu32 " and %" PRIu32 "; it must be on a single node",
+              submission->address, node, node + 1);
     return plan_mark_not_done(submission, MCOMP_INVALID_ARGUMENT, error);
 }
 

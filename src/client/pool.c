@@ -14,11 +14,13 @@ void pool_close(struct mcomp *grid)
     pthread_mutex_destroy(&grid->lock);
 }
 
-/** Waits for an idle queue. Sets *queue to NULL if the caller may create one, which is then already counted. Returns false on timeout. */
+/** Waits for an idle queue. Sets *queue to NULL if the caller may create one, which is then already counted. Returns
+ *  false on timeout. */
 static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint64_t deadline_ns)
 {
     LOCK_GUARD(&grid->lock);
-    while (!grid->idle && grid->pooled >= grid->max_sessions && clock_cond_wait(&grid->queue_returned, &grid->lock, deadline_ns))
+    while (!grid->idle && grid->pooled >= grid->max_sessions &&
+           clock_cond_wait(&grid->queue_returned, &grid->lock, deadline_ns))
         ;
     *queue = grid->idle;
     bool found = grid->idle || grid->pooled < grid->max_sessions;
@@ -29,7 +31,8 @@ static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint6
     return found;
 }
 
-enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms, uint64_t deadline_ns, struct mcomp_error *error)
+enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms,
+                               uint64_t deadline_ns, struct mcomp_error *error)
 {
     if (!wait_for_queue(grid, queue, deadline_ns))
         return error_set(error, MCOMP_DEADLINE_EXCEEDED, 0, MCOMP_NO_NODE,
@@ -49,7 +52,8 @@ void pool_release(struct mcomp_queue *queue)
 {
     struct mcomp *grid = queue->grid;
     if (queue->internal > 0)
-        attempts_release_lines(queue); /* the queue may now be idle for a long time, so it must not block other transactions */
+        /* the queue may now be idle for a long time, so it must not block other transactions */
+        attempts_release_lines(queue);
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;

@@ -5,13 +5,16 @@
 
 #include "client/engine.h"
 
-/** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Errors: RESOURCE_EXHAUSTED, UNAVAILABLE. */
-MUST_CHECK enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue **queue, struct mcomp_error *error);
+/** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Errors:
+ *  RESOURCE_EXHAUSTED, UNAVAILABLE. */
+MUST_CHECK enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue **queue,
+                                        struct mcomp_error *error);
 
 /* ---- interrupt.c ---- */
 
-/** Ends the calls early that were submitted with this callback argument. Each calls back from a later run of the queue. A transaction or step gets its true
- *  outcome, for which its node must answer: OK if it had committed. Any other call fails with CANCELLED; a request that it has sent stays at its node. */
+/** Ends the calls early that were submitted with this callback argument. Each calls back from a later run of the queue.
+ *  A transaction or step gets its true outcome, for which its node must answer: OK if it had committed. Any other call
+ *  fails with CANCELLED; a request that it has sent stays at its node. */
 void queue_interrupt_call(struct mcomp_queue *queue, const void *arg);
 
 /* ---- pool.c ---- */
@@ -19,8 +22,8 @@ void queue_interrupt_call(struct mcomp_queue *queue, const void *arg);
 void pool_close(struct mcomp *grid);
 
 /** Borrows a queue from the pool, waiting until `deadline_ns`. Errors: DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms, uint64_t deadline_ns,
-                                       struct mcomp_error *error);
+MUST_CHECK enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms,
+                                          uint64_t deadline_ns, struct mcomp_error *error);
 void pool_release(struct mcomp_queue *queue);
 
 /* ---- txn_run.c and txn_attempt.c: the transactions of a queue ---- */
@@ -33,14 +36,16 @@ void transact_close(struct mcomp_queue *queue);
 /** Call when the queue is woken: resumes the transactions that no longer wait for conflicting ones (txn_queueing.h). */
 void transact_resume_unblocked(struct mcomp_queue *queue);
 
-/** Unblocks the transactions that are queued behind attempts whose commit or abort has been sent, because this queue may not run for a while. */
+/** Unblocks the transactions that are queued behind attempts whose commit or abort has been sent, because this queue
+ *  may not run for a while. */
 void attempts_release_lines(struct mcomp_queue *queue);
 
-/** Call when no caller waits for the transaction attempts any more. The next run of the queue then resolves their outcome immediately. */
+/** Call when no caller waits for the transaction attempts any more. The next run of the queue then resolves their
+ *  outcome immediately. */
 void attempts_expedite(struct mcomp_queue *queue);
 
-/** Ends the queue's transactions early, such as a take that waits for a job. Unlike after mcomp_queue_cancel(), each callback still gets the true outcome:
- *  OK if the node had committed. */
+/** Ends the queue's transactions early, such as a take that waits for a job. Unlike after mcomp_queue_cancel(), each
+ *  callback still gets the true outcome: OK if the node had committed. */
 void transact_interrupt(struct mcomp_queue *queue);
 
 /** Like transact_interrupt(), for one transaction. */

@@ -5,7 +5,8 @@
 
 #include "client/engine.h"
 
-#define COARSE_FROM_MS 100u /* timeouts of at least this length use the cheaper coarse clock, which lags by up to a tick */
+/* timeouts of at least this length use the cheaper coarse clock, which lags by up to a tick */
+#define COARSE_FROM_MS 100u
 
 static inline uint32_t submit_timeout_ms(const struct mcomp *grid, uint32_t timeout_ms)
 {
@@ -14,22 +15,28 @@ static inline uint32_t submit_timeout_ms(const struct mcomp *grid, uint32_t time
 
 static inline struct submission swap_submission(uint64_t address, uint64_t expected, uint64_t desired)
 {
-    return (struct submission){
-        .kind = WIRE_OP_COMPARE_AND_SWAP, .address = address, .length = ATOMIC_WORD_BYTES, .operand = expected, .desired = desired};
+    return (struct submission){.kind = WIRE_OP_COMPARE_AND_SWAP,
+                               .address = address,
+                               .length = ATOMIC_WORD_BYTES,
+                               .operand = expected,
+                               .desired = desired};
 }
 
 /** Builds the query for a submission. `message` is the protobuf message for `kind`, and must outlive the query. */
 struct query query_create(enum wire_op kind, void *message, query_taker *take, void *arg);
 
-/** Starts an operation that has passed its check. Errors: RESOURCE_EXHAUSTED; CANCELLED while the queue is being cancelled. */
-MUST_CHECK enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *submission, struct mcomp_error *error);
+/** Starts an operation that has passed its check. Errors: RESOURCE_EXHAUSTED; CANCELLED while the queue is being
+ *  cancelled. */
+MUST_CHECK enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *submission,
+                                    struct mcomp_error *error);
 
-/** Checks and starts an asynchronous operation on a user's queue. Sets the callback, argument, timeout and deadline of *submission. */
-MUST_CHECK enum mcomp_status submit_async(struct mcomp_queue *queue, struct submission *submission, uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                          struct mcomp_error *error);
+/** Checks and starts an asynchronous operation on a user's queue. Sets the callback, argument, timeout and deadline of
+ *  *submission. */
+MUST_CHECK enum mcomp_status submit_async(struct mcomp_queue *queue, struct submission *submission, uint32_t timeout_ms,
+                                          mcomp_callback callback, void *arg, struct mcomp_error *error);
 
-/** Until submit_unshare_clock(), reads, writes, gets and steps submitted by callbacks compute their deadlines from a single clock reading. For short
- *  reads, this saves a sixth of the client's time. */
+/** Until submit_unshare_clock(), reads, writes, gets and steps submitted by callbacks compute their deadlines from a
+ *  single clock reading. For short reads, this saves a sixth of the client's time. */
 void submit_share_clock(struct mcomp_queue *queue);
 void submit_unshare_clock(struct mcomp_queue *queue);
 
@@ -45,7 +52,8 @@ static inline uint64_t submit_shared_deadline_ns(const struct mcomp_queue *queue
     return queue->shared_ns + (uint64_t)timeout_ms * 1000000u;
 }
 
-/** Returns the deadline of an operation submitted now, by reading the clock. It may be a tick late, but is never early. */
+/** Returns the deadline of an operation submitted now, by reading the clock. It may be a tick late, but is never
+ *  early. */
 uint64_t submit_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Exports the configuration for an older release. The output has only the settings that this release knows, in a form that all its parsers
- * accept: no comments from the original, no characters that any of them rejects, and each value in its simplest notation. */
+/* Exports the configuration for an older release. The output has only the settings that this release knows, in a form
+ * that all its parsers accept: no comments from the original, no characters that any of them rejects, and each value in
+ * its simplest notation. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -33,10 +34,14 @@ static void write_quoted(FILE *out, const char *path)
 /** Writes the value of a setting, which must already be validated. */
 static void write_value(FILE *out, const struct config *config, const struct setting *setting)
 {
-    static const struct quantity_unit bytes[] = {{UINT64_C(1) << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
-    static const struct quantity_unit times[] = {{UINT64_C(3600000000000), "h"}, {UINT64_C(60000000000), "min"}, {1000000000, "s"}, {1000000, "ms"}, {1000,
-        "us"},
-                                        {1, "ns"}};
+    static const struct quantity_unit bytes[] = {
+        {UINT64_C(1) << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
+    static const struct quantity_unit times[] = {{UINT64_C(3600000000000), "h"},
+                                                 {UINT64_C(60000000000), "min"},
+                                                 {1000000000, "s"},
+                                                 {1000000, "ms"},
+                                                 {1000, "us"},
+                                                 {1, "ns"}};
     const char *field = (const char *)config + setting->key->offset;
     struct config_endpoint endpoint;
     uint64_t number = 0;
@@ -82,16 +87,19 @@ static void write_value(FILE *out, const struct config *config, const struct set
     }
 }
 
-/** Returns true if the snapshot directory must be written explicitly, because version 0.1 always defaults to the one next to the file. */
+/** Returns true if the snapshot directory must be written explicitly, because version 0.1 always defaults to the one
+ *  next to the file. */
 static bool needs_directory(const struct config *config, const struct reading *reading)
 {
     char old_default[CONFIG_PATH_BYTES];
     return !reading_find(reading, schema_find_key(SECTION_SNAPSHOT, "directory")) &&
-           paths_resolve(config->path, "snapshots", old_default, sizeof old_default) && strcmp(old_default, config->snapshot.directory) != 0;
+           paths_resolve(config->path, "snapshots", old_default, sizeof old_default) &&
+           strcmp(old_default, config->snapshot.directory) != 0;
 }
 
 /** Writes the settings of one section, or the top-level settings for IN_ROOT. */
-static void write_settings(FILE *out, const struct config *config, const struct reading *reading, uint32_t section, uint32_t minor)
+static void write_settings(FILE *out, const struct config *config, const struct reading *reading, uint32_t section,
+                           uint32_t minor)
 {
     const char *indent = section == IN_ROOT ? "" : "    ";
     for (size_t i = 0; i < reading->setting_count; i++) {
@@ -129,14 +137,18 @@ static const struct setting *find_path_with_tab(const struct reading *reading)
     return NULL;
 }
 
-enum mcomp_status export_write(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor, struct err *err)
+enum mcomp_status export_write(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor,
+                               struct err *err)
 {
     const struct setting *tab = minor == 1 ? find_path_with_tab(reading) : NULL;
     if (tab)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "line %u: version 0.1 does not accept a path with a tab in it: give %s another one", tab->line, tab->name);
-    if (minor == 1 && config->security.on)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "programs of version 0.1 have no TLS, and a grid with a section security accepts no connections without it: use later programs there");
+                       "line %u: version 0.1 does not accept a path with a tab in it: give %s another one", tab->line,
+                       tab->name);
+    if (minor == 1 && config->security.on)
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "programs of version 0.1 have no TLS, and a grid with a section security accepts no connections without it: use later programs there");
     bool directory = minor == 1 && needs_directory(config, reading);
     fprintf(out, "# for mcomp 0.%u\n", minor);
     write_settings(out, config, reading, IN_ROOT, minor);

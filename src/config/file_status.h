@@ -6,8 +6,8 @@
 #include <stdbool.h>
 #include <sys/stat.h>
 
-/** Like stat(2), for the file that config_load() would read: if `path` is a directory that is mounted in place of the file, the file in it. Returns false on
- *  failure. */
+/** Like stat(2), for the file that config_load() would read: if `path` is a directory that is mounted in place of the
+ *  file, the file in it. Returns false on failure. */
 bool config_stat(const char *path, struct stat *info);
 
 #endif

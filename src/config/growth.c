@@ -8,7 +8,8 @@
 void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses)
 {
     MC_ASSERT(node >= config_node_count(config) && node <= config_listed_nodes(config) && node < GRID_NODES_MAX);
-    if (memcmp(&config->node[node], addresses, sizeof *addresses) != 0) /* an added node's own processes may already be reading it */
+    /* an added node's own processes may already be reading it */
+    if (memcmp(&config->node[node], addresses, sizeof *addresses) != 0)
         config->node[node] = *addresses;
     if (node == config_listed_nodes(config))
         atomic_store(&config->growth->listed, node + 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits a configuration file into words, strings and the punctuation = { }; see docs/reference/configuration.md. Invalid text is reported and
- * skipped, and lexing continues. */
+/* Splits a configuration file into words, strings and the punctuation = { }; see docs/reference/configuration.md.
+ * Invalid text is reported and skipped, and lexing continues. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,10 +35,12 @@ static void reject_file(struct lexer *lexer, const char *text)
     lexer->at = lexer->end;
 }
 
-enum mcomp_status lexer_open(struct lexer *lexer, const char *text, size_t bytes, struct problems *problems, struct err *err)
+enum mcomp_status lexer_open(struct lexer *lexer, const char *text, size_t bytes, struct problems *problems,
+                             struct err *err)
 {
     /* A token's text is never longer than its source, plus one byte for the terminating NUL. */
-    *lexer = (struct lexer){.at = text, .end = text + bytes, .line = 1, .first = true, .problems = problems, .pool = malloc(2 * bytes + 1)};
+    *lexer = (struct lexer){
+        .at = text, .end = text + bytes, .line = 1, .first = true, .problems = problems, .pool = malloc(2 * bytes + 1)};
     if (!lexer->pool)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     lexer->free = lexer->pool;
@@ -110,13 +112,20 @@ static void reject_character(struct lexer *lexer)
     if (bytes == 0)
         snprintf(text, sizeof text, "byte %s is not text: mcomp.cfg is plain UTF-8 text", shown);
     else if (text_is_invisible(code))
-        snprintf(text, sizeof text, "unexpected character U+%04X, which cannot be seen: remove it, or type a space in its place", code);
+        snprintf(text, sizeof text,
+                 "unexpected character U+%04X, which cannot be seen: remove it, or type a space in its place", code);
     else if ((code >= 0x2018 && code <= 0x201f) || code == 0xab || code == 0xbb || code == '`')
         snprintf(text, sizeof text, "unexpected character %s: write plain quotes, as in \"64MiB\"", shown);
     else if (code == ',' || code == ';')
-        snprintf(text, sizeof text, "unexpected character %s: remove it, since spaces and lines separate settings; a value that has one needs quotes", shown);
+        snprintf(
+            text, sizeof text,
+            "unexpected character %s: remove it, since spaces and lines separate settings; a value that has one needs quotes",
+            shown);
     else
-        snprintf(text, sizeof text, "unexpected character %s: write KEY = VALUE or NAME { ... }, and a value with other characters in quotes", shown);
+        snprintf(
+            text, sizeof text,
+            "unexpected character %s: write KEY = VALUE or NAME { ... }, and a value with other characters in quotes",
+            shown);
     if (lexer->refused_line != lexer->line)
         add_problem(lexer, lexer->line, text);
     lexer->refused_line = lexer->line;
@@ -125,7 +134,8 @@ static void reject_character(struct lexer *lexer)
 
 /* ---- tokens ---- */
 
-/** Validates the character at lexer->at, inside a string delimited by `quote`. Returns an error message or NULL, and sets *bytes to its length. */
+/** Validates the character at lexer->at, inside a string delimited by `quote`. Returns an error message or NULL, and
+ *  sets *bytes to its length. */
 static const char *check_string_char(const struct lexer *lexer, char quote, size_t *bytes)
 {
     const char *in = lexer->at;
@@ -138,7 +148,9 @@ static const char *check_string_char(const struct lexer *lexer, char quote, size
     if (*in == '\\') {
         bool known = next == '\\' || next == quote;
         *bytes = known ? 2 : 1;
-        return known ? NULL : "unknown escape in a string: write \\\\ for a backslash, and a backslash before the quote that is to stand in it";
+        return known
+                   ? NULL
+                   : "unknown escape in a string: write \\\\ for a backslash, and a backslash before the quote that is to stand in it";
     }
     if (*in == '$' && next == '{')
         return "variables like ${NAME} are not replaced: write the value itself, so that the file means the same on each machine";
@@ -161,7 +173,8 @@ static void read_string(struct lexer *lexer, struct token *token)
     bool closed = lexer->at < lexer->end && *lexer->at == quote;
     lexer->at += closed;
     if (!closed && !problem)
-        problem = quote == '"' ? "string not closed: put a \" at its end, on the same line" : "string not closed: put a ' at its end, on the same line";
+        problem = quote == '"' ? "string not closed: put a \" at its end, on the same line"
+                               : "string not closed: put a ' at its end, on the same line";
     if (problem)
         add_problem(lexer, token->line, problem);
     token->kind = TOKEN_STRING;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses tokens into settings and sections. After an error, parsing resumes at the next line, or after the matching '}'.
+/* Parses tokens into settings and sections. After an error, parsing resumes at the next line, or after the matching
+ * '}'.
  *
  *    file    = { setting | section }
  *    section = WORD [ WORD | STRING ] "{" { setting } "}"
@@ -45,8 +46,8 @@ static bool is_value_token(const struct token *token)
     return token->kind == TOKEN_WORD || token->kind == TOKEN_STRING;
 }
 
-/** Returns the list to which an error on `line` should be added. Only the first error of a line is reported; others go to a list that is
- *  discarded. */
+/** Returns the list to which an error on `line` should be added. Only the first error of a line is reported; others go
+ *  to a list that is discarded. */
 static struct problems *error_list(struct parser *parser, uint32_t line)
 {
     bool is_new = !parser->lexer.stopped && line != parser->error_line && line != parser->lexer.refused_line;
@@ -71,7 +72,8 @@ static bool grow_array(struct parser *parser, void **items, size_t count, size_t
     return true;
 }
 
-/** Error recovery: skips to the next token that starts a line or closes the section. Sections opened on the way are skipped entirely. */
+/** Error recovery: skips to the next token that starts a line or closes the section. Sections opened on the way are
+ *  skipped entirely. */
 static void skip_after_error(struct parser *parser)
 {
     uint32_t depth = 0, open_line = 0;
@@ -84,7 +86,8 @@ static void skip_after_error(struct parser *parser)
         (void)next_token(parser);
     }
     if (depth > 0)
-        problems_add(error_list(parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
+        problems_add(error_list(parser, open_line), open_line,
+                     "the section that begins here is not closed: put } at its end");
 }
 
 static bool is_section(const struct token *token)
@@ -92,8 +95,9 @@ static bool is_section(const struct token *token)
     return token->kind == TOKEN_WORD && schema_find_section(token->text) != SECTION_UNKNOWN;
 }
 
-/** Returns true if the expected value is missing. A value may be on a later line, so it counts as missing only if the next tokens start a
- *  setting or section, or close this one. For example, "grid =", "demo", "server {" on three lines is valid. */
+/** Returns true if the expected value is missing. A value may be on a later line, so it counts as missing only if the
+ *  next tokens start a setting or section, or close this one. For example, "grid =", "demo", "server {" on three lines
+ *  is valid. */
 static bool is_value_missing(struct parser *parser)
 {
     const struct token *next = peek(parser, 0), *second = peek(parser, 1);
@@ -109,15 +113,18 @@ static void read_setting(struct parser *parser)
     struct reading *reading = parser->reading;
     struct token name = next_token(parser), equal = next_token(parser), value = *peek(parser, 0);
     if (value.line > equal.line && is_value_missing(parser)) {
-        problems_add(error_list(parser, name.line), name.line, "%s has no value: write %s = VALUE", name.text, name.text);
+        problems_add(error_list(parser, name.line), name.line, "%s has no value: write %s = VALUE", name.text,
+                     name.text);
         return;
     }
     if (value.kind == TOKEN_END) {
-        problems_add(error_list(parser, name.line), name.line, "the file ends in the middle of a setting: write %s = VALUE", name.text);
+        problems_add(error_list(parser, name.line), name.line,
+                     "the file ends in the middle of a setting: write %s = VALUE", name.text);
         return;
     }
     if (!is_value_token(&value)) {
-        problems_add(error_list(parser, value.line), value.line, "unexpected %s: write %s = VALUE", value.text, name.text);
+        problems_add(error_list(parser, value.line), value.line, "unexpected %s: write %s = VALUE", value.text,
+                     name.text);
         if (value.kind == TOKEN_EQUAL)
             (void)next_token(parser);
         skip_after_error(parser);
@@ -150,8 +157,9 @@ static void open_section(struct parser *parser)
         title = next_token(parser);
     struct token open = next_token(parser);
     if (parser->section != IN_ROOT) {
-        problems_add(error_list(parser, open.line), open.line, "a section begins inside the one of line %u: close that with } first (sections do not nest)",
-                    reading->sections[parser->section].line);
+        problems_add(error_list(parser, open.line), open.line,
+                     "a section begins inside the one of line %u: close that with } first (sections do not nest)",
+                     reading->sections[parser->section].line);
         parser->nested_depth++;
     }
     void *items = reading->sections;
@@ -159,8 +167,11 @@ static void open_section(struct parser *parser)
         return;
     reading->sections = items;
     parser->section = (uint32_t)reading->section_count++;
-    reading->sections[parser->section] = (struct section){
-        .name = name.text, .name_line = name.line, .title = title.text, .line = open.line, .kind = schema_find_section(name.text)};
+    reading->sections[parser->section] = (struct section){.name = name.text,
+                                                          .name_line = name.line,
+                                                          .title = title.text,
+                                                          .line = open.line,
+                                                          .kind = schema_find_section(name.text)};
 }
 
 static void close_section(struct parser *parser)
@@ -171,7 +182,8 @@ static void close_section(struct parser *parser)
     else if (parser->nested_depth > 0)
         parser->nested_depth--;
     else
-        problems_add(error_list(parser, close.line), close.line, "} closes nothing: remove it, or write the NAME { that it belongs to");
+        problems_add(error_list(parser, close.line), close.line,
+                     "} closes nothing: remove it, or write the NAME { that it belongs to");
 }
 
 /** Strips the syntax of other formats from a word, as in "nodes: 3" or "[server]". Returns `plain`. */
@@ -196,9 +208,11 @@ static void reject_word(struct parser *parser)
         problems_add(error_list(parser, name.line), name.line, "%s is a section: write %s { KEY = VALUE ... }", quoted,
                      schema_section_form(schema_find_section(plain)));
     else if (peek(parser, 0)->kind == TOKEN_END)
-        problems_add(error_list(parser, name.line), name.line, "the file ends in the middle of a setting: write KEY = VALUE, or NAME { ... }");
+        problems_add(error_list(parser, name.line), name.line,
+                     "the file ends in the middle of a setting: write KEY = VALUE, or NAME { ... }");
     else
-        problems_add(error_list(parser, name.line), name.line, "%s needs a value: write %s = VALUE; a value with spaces needs quotes", quoted, plain);
+        problems_add(error_list(parser, name.line), name.line,
+                     "%s needs a value: write %s = VALUE; a value with spaces needs quotes", quoted, plain);
     skip_after_error(parser);
 }
 
@@ -220,15 +234,18 @@ static void read_item(struct parser *parser)
         if (token.refused)
             parser->error_line = token.line;
         else if (token.kind == TOKEN_STRING)
-            problems_add(error_list(parser, token.line), token.line,
-                         "a string may only follow \"=\": write keys and section names without quotes, and one value for each key");
+            problems_add(
+                error_list(parser, token.line), token.line,
+                "a string may only follow \"=\": write keys and section names without quotes, and one value for each key");
         else
-            problems_add(error_list(parser, token.line), token.line, "unexpected %s: write KEY = VALUE, or NAME { ... }", token.text);
+            problems_add(error_list(parser, token.line), token.line,
+                         "unexpected %s: write KEY = VALUE, or NAME { ... }", token.text);
         skip_after_error(parser);
     }
 }
 
-enum mcomp_status parser_read(const char *text, size_t bytes, struct reading *reading, struct problems *problems, struct err *err)
+enum mcomp_status parser_read(const char *text, size_t bytes, struct reading *reading, struct problems *problems,
+                              struct err *err)
 {
     struct parser parser = {.reading = reading, .problems = problems, .section = IN_ROOT};
     *reading = (struct reading){.complete = true};
@@ -241,11 +258,13 @@ enum mcomp_status parser_read(const char *text, size_t bytes, struct reading *re
         read_item(&parser);
     uint32_t open_line = parser.section != IN_ROOT ? reading->sections[parser.section].line : 0;
     if (open_line)
-        problems_add(error_list(&parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
+        problems_add(error_list(&parser, open_line), open_line,
+                     "the section that begins here is not closed: put } at its end");
     reading->complete = reading->complete && !parser.lexer.refused && !empty;
     if (empty && !parser.lexer.refused)
-        problems_add(problems, 1,
-                     "the file is empty: it needs grid, segment_size, nodes and a section node I { address = \"HOST:PORT\" } for each node");
+        problems_add(
+            problems, 1,
+            "the file is empty: it needs grid, segment_size, nodes and a section node I { address = \"HOST:PORT\" } for each node");
     reading->lines = parser.lexer.line - (bytes > 0 && text[bytes - 1] == parser.lexer.line_end);
     problems_free(&parser.discarded);
     if (!parser.out_of_memory)

@@ -15,8 +15,8 @@ static bool starts_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/** Returns the length of the directory part of `file`, including the slash. Returns 0 for pipes such as /dev/fd/63, which have no useful
- *  directory. */
+/** Returns the length of the directory part of `file`, including the slash. Returns 0 for pipes such as /dev/fd/63,
+ *  which have no useful directory. */
 static size_t directory_length(const char *file)
 {
     const char *slash = strrchr(file, '/');

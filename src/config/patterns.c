@@ -91,7 +91,8 @@ bool patterns_include(const struct config_patterns *patterns, const struct confi
 
 bool patterns_overlap(const struct config_pattern *a, const struct config_pattern *b)
 {
-    return (a->is_prefix && skip_prefix(b->text, a->text)) || (b->is_prefix && skip_prefix(a->text, b->text)) || strcmp(a->text, b->text) == 0;
+    return (a->is_prefix && skip_prefix(b->text, a->text)) || (b->is_prefix && skip_prefix(a->text, b->text)) ||
+           strcmp(a->text, b->text) == 0;
 }
 
 const char *patterns_format(const struct config_pattern *pattern, char text[PATTERN_TEXT_BYTES])
@@ -118,7 +119,8 @@ bool config_has_patterns(const struct config *config)
 
 /* ---- parsing ---- */
 
-/** `at` is the first character that no name has. If it is a `*` that was meant to end the pattern, returns the character after it. */
+/** `at` is the first character that no name has. If it is a `*` that was meant to end the pattern, returns the
+ *  character after it. */
 static const char *find_bad_character(const char *at)
 {
     return *at == '*' && !strchr(NAME_CHARS, at[1]) ? at + 1 : at;
@@ -131,13 +133,17 @@ static void describe_bad_character(const char *item, const char *at, char *messa
     uint32_t code = 0;
     text_quote(item, quoted);
     if (*at == '*')
-        snprintf(message, message_bytes, "%s has a * before its end: write a name, or the start of names and then *, as in \"shop:*\"", quoted);
+        snprintf(message, message_bytes,
+                 "%s has a * before its end: write a name, or the start of names and then *, as in \"shop:*\"", quoted);
     else if (strchr(BLANKS, *at))
-        snprintf(message, message_bytes, "%s contains a space: separate patterns with commas, as in \"shop:*, cart\"", quoted);
+        snprintf(message, message_bytes, "%s contains a space: separate patterns with commas, as in \"shop:*, cart\"",
+                 quoted);
     else if (text_decode(at, strlen(at), &code) && text_is_invisible(code))
         snprintf(message, message_bytes, "%s contains the invisible character U+%04X: remove it", quoted, code);
     else
-        snprintf(message, message_bytes, "%s is not a valid pattern: use letters, digits and . _ - / : only, and perhaps a * at the end", quoted);
+        snprintf(message, message_bytes,
+                 "%s is not a valid pattern: use letters, digits and . _ - / : only, and perhaps a * at the end",
+                 quoted);
 }
 
 /** Parses one item of the list, which has no blanks at its ends. */
@@ -151,16 +157,22 @@ static bool parse_pattern(const char *item, struct config_pattern *pattern, char
         stored_bytes += item[i] == ':';
     text_quote(item, quoted);
     if (!*item) {
-        snprintf(message, message_bytes, "a pattern is empty: remove the extra comma or the setting, or write patterns such as \"shop:*, cart\"");
+        snprintf(
+            message, message_bytes,
+            "a pattern is empty: remove the extra comma or the setting, or write patterns such as \"shop:*, cart\"");
     } else if (item[bytes] && !pattern->is_prefix) {
         describe_bad_character(item, find_bad_character(item + bytes), message, message_bytes);
     } else if (stored_bytes > STORED_BYTES_MAX) {
-        snprintf(message, message_bytes, "%s is longer than any name: use up to %zu characters, where a colon counts as two", quoted, STORED_BYTES_MAX);
+        snprintf(message, message_bytes,
+                 "%s is longer than any name: use up to %zu characters, where a colon counts as two", quoted,
+                 STORED_BYTES_MAX);
     } else if (!stripped) {
         snprintf(message, message_bytes, "%s is a region of the servers, which no user can have: remove it", quoted);
     } else if (stripped != item) {
-        snprintf(message, message_bytes, "%s starts with the prefix of a structure, but a pattern applies to dictionaries, queues and logs alike: write %s",
-                 quoted, text_quote(*stripped && *stripped != '*' ? stripped : "shop:*", suggestion));
+        snprintf(
+            message, message_bytes,
+            "%s starts with the prefix of a structure, but a pattern applies to dictionaries, queues and logs alike: write %s",
+            quoted, text_quote(*stripped && *stripped != '*' ? stripped : "shop:*", suggestion));
     } else {
         for (size_t i = 0; i < bytes; i++) {
             bool is_escape = item[i] == '.' && item[i + 1] == '-';

@@ -7,11 +7,12 @@
 
 #include "config/config.h"
 
-/** Returns the part of a region's name that patterns are matched against: the name after one `dict/`, `dict-K/`, `jobs/` or `log/`. Returns NULL for the
- *  servers' own regions and those of a restore, which no pattern matches. */
+/** Returns the part of a region's name that patterns are matched against: the name after one `dict/`, `dict-K/`,
+ *  `jobs/` or `log/`. Returns NULL for the servers' own regions and those of a restore, which no pattern matches. */
 const char *patterns_strip_prefix(const char *region_name);
 
-/** Returns true for the temporary names that the restore of one structure uses, such as "dict/restoring-00c0ffee00c0ffee". They may hold any user's data. */
+/** Returns true for the temporary names that the restore of one structure uses, such as
+ *  "dict/restoring-00c0ffee00c0ffee". They may hold any user's data. */
 bool patterns_is_restore_name(const char *region_name);
 
 /** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */

@@ -77,7 +77,8 @@ static const char *check_text(const char *text)
     return NULL;
 }
 
-/** Returns true if the decoded text is UTF-8 without control characters. Takes a length because the text may contain a NUL. */
+/** Returns true if the decoded text is UTF-8 without control characters. Takes a length because the text may contain a
+ *  NUL. */
 static bool is_plain_text(const char *text, size_t bytes)
 {
     for (size_t at = 0, step; at < bytes; at += step) {
@@ -99,7 +100,9 @@ static enum mcomp_status check_encoding(const char *text, struct err *err)
     percent_decode(copy);
     bool plain = is_plain_text(copy, strlen(text) - 2 * escapes);
     free(copy);
-    return plain ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "its percent-encoded bytes are not text: write UTF-8 without control characters");
+    return plain ? MCOMP_OK
+                 : err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "its percent-encoded bytes are not text: write UTF-8 without control characters");
 }
 
 static enum mcomp_status check_addresses(const char *addresses, struct err *err)
@@ -114,7 +117,8 @@ static enum mcomp_status check_addresses(const char *addresses, struct err *err)
         if (count == GRID_NODES_MAX)
             status = err_set(err, MCOMP_INVALID_ARGUMENT, "it has more than %u addresses", GRID_NODES_MAX);
         else if (endpoint_parse(&found[count], text, NULL) != MCOMP_OK)
-            status = err_set(err, MCOMP_INVALID_ARGUMENT, "address %u is not valid: write HOST:PORT, or [IPv6]:PORT", count + 1);
+            status = err_set(err, MCOMP_INVALID_ARGUMENT, "address %u is not valid: write HOST:PORT, or [IPv6]:PORT",
+                             count + 1);
         for (unsigned i = 0; status == MCOMP_OK && i < count; i++) {
             if (strcmp(found[i].text, found[count].text) == 0)
                 status = err_set(err, MCOMP_INVALID_ARGUMENT, "address %u is the same as address %u", count + 1, i + 1);
@@ -124,7 +128,8 @@ static enum mcomp_status check_addresses(const char *addresses, struct err *err)
     return status;
 }
 
-/** Parses a duration such as "500ms", "10s", "2min" or "1h" into milliseconds. Returns 0 if it is invalid or too long. */
+/** Parses a duration such as "500ms", "10s", "2min" or "1h" into milliseconds. Returns 0 if it is invalid or too
+ *  long. */
 static uint32_t parse_duration_ms(const char *text)
 {
     static const struct {
@@ -147,8 +152,10 @@ static enum mcomp_status reject_unknown_option(const char *name, struct err *err
     struct suggestion best = {0};
     for (size_t i = 0; i < OPTIONS; i++)
         suggest_consider(&best, name, options[i].name);
-    return best.word ? err_set(err, MCOMP_INVALID_ARGUMENT, "unknown option \"%s\": did you mean %s?", name, best.word)
-                     : err_set(err, MCOMP_INVALID_ARGUMENT, "unknown option \"%s\": write timeout, connect_timeout, client_name, ca, cert or key", name);
+    return best.word
+               ? err_set(err, MCOMP_INVALID_ARGUMENT, "unknown option \"%s\": did you mean %s?", name, best.word)
+               : err_set(err, MCOMP_INVALID_ARGUMENT,
+                         "unknown option \"%s\": write timeout, connect_timeout, client_name, ca, cert or key", name);
 }
 
 /** Parses one NAME=VALUE option. `number` is its position, for error messages. */
@@ -171,14 +178,17 @@ static enum mcomp_status parse_option(struct url *url, char *text, unsigned numb
         if (*time)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is given twice", text);
         *time = parse_duration_ms(value);
-        return *time ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min", text);
+        return *time ? MCOMP_OK
+                     : err_set(err, MCOMP_INVALID_ARGUMENT,
+                               "%s is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min", text);
     }
     const char **string = field;
     if (*string)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is given twice", text);
     *string = value;
-    return strlen(value) <= option->bytes_max ? MCOMP_OK
-                                              : err_set(err, MCOMP_INVALID_ARGUMENT, "%s is longer than %zu bytes", text, option->bytes_max);
+    return strlen(value) <= option->bytes_max
+               ? MCOMP_OK
+               : err_set(err, MCOMP_INVALID_ARGUMENT, "%s is longer than %zu bytes", text, option->bytes_max);
 }
 
 static enum mcomp_status parse_options(struct url *url, char *text, struct err *err)
@@ -189,7 +199,8 @@ static enum mcomp_status parse_options(struct url *url, char *text, struct err *
     if (status == MCOMP_OK && !url->cert != !url->key)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "cert and key belong together: give both");
     if (status == MCOMP_OK && url->cert && !url->ca)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "cert and key need ca, the file with the certificate of the grid's authority");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "cert and key need ca, the file with the certificate of the grid's authority");
     return status;
 }
 
@@ -205,7 +216,8 @@ static void strip_trailing(char *text, char last)
 static enum mcomp_status parse_url_body(struct url *url, struct err *err)
 {
     const char *problem = check_text(url->text);
-    enum mcomp_status status = problem ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", problem) : check_encoding(url->text, err);
+    enum mcomp_status status =
+        problem ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", problem) : check_encoding(url->text, err);
     char *query = url->text, *front = strsep(&query, "?"), *grid = front, *addresses = strsep(&grid, "/");
     if (status != MCOMP_OK)
         return status;
@@ -219,7 +231,8 @@ static enum mcomp_status parse_url_body(struct url *url, struct err *err)
         percent_decode(grid);
         url->grid = grid;
         if (users_check_name(grid))
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, "
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, "
                            "without a dot in front");
     }
     if (query)
@@ -227,7 +240,8 @@ static enum mcomp_status parse_url_body(struct url *url, struct err *err)
     return parse_options(url, query && *query ? query : NULL, err);
 }
 
-/** Skips the white space around a text, and one pair of quotes, which `docker run --env-file` keeps. Returns the start, and sets the length. */
+/** Skips the white space around a text, and one pair of quotes, which `docker run --env-file` keeps. Returns the start,
+ *  and sets the length. */
 static const char *trim_text(const char *text, size_t *bytes)
 {
     static const char blanks[] = " \t\r\n";
@@ -249,7 +263,8 @@ enum mcomp_status url_parse(struct url *url, const char *text, const char *name,
     if (!scheme)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: write mcomp://HOST:PORT", name);
     if (scheme != text)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: remove the text before mcomp://, such as a quote, a space or an invisible character", name);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s: remove the text before mcomp://, such as a quote, a space or an invisible character", name);
     url->text = strndup(text + strlen(URL_SCHEME), bytes - strlen(URL_SCHEME));
     if (!url->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

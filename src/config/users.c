@@ -15,7 +15,9 @@ const char *users_check_name(const char *name)
     size_t bytes = strlen(name);
     if (bytes == 0 || bytes > GRID_NAME_BYTES_MAX)
         return "write 1 to 64 characters";
-    return name[strspn(name, allowed)] != 0 || name[0] == '.' ? "write letters, digits and . _ - only, without a dot in front" : NULL;
+    return name[strspn(name, allowed)] != 0 || name[0] == '.'
+               ? "write letters, digits and . _ - only, without a dot in front"
+               : NULL;
 }
 
 /* ---- sections ---- */
@@ -26,9 +28,12 @@ static void add_user(struct users *users, const struct reading *reading, uint32_
     char quoted[TEXT_QUOTE_BYTES];
     const char *problem = section->title ? users_check_name(section->title) : NULL;
     if (!section->title) {
-        problems_add(problems, section->line, "a section user needs the user's name: write user \"shop\" { names = \"shop:*\"  quota = \"1GiB\" }");
+        problems_add(
+            problems, section->line,
+            "a section user needs the user's name: write user \"shop\" { names = \"shop:*\"  quota = \"1GiB\" }");
     } else if (problem) {
-        problems_add(problems, section->line, "user %s is not a valid user name: %s, such as \"ana\"", text_quote(section->title, quoted), problem);
+        problems_add(problems, section->line, "user %s is not a valid user name: %s, such as \"ana\"",
+                     text_quote(section->title, quoted), problem);
     } else {
         struct config_user *user = &users->item[users->count];
         users->section[users->count++] = index;
@@ -38,7 +43,8 @@ static void add_user(struct users *users, const struct reading *reading, uint32_
     }
 }
 
-enum mcomp_status users_read(struct users *users, const struct reading *reading, struct problems *problems, struct err *err)
+enum mcomp_status users_read(struct users *users, const struct reading *reading, struct problems *problems,
+                             struct err *err)
 {
     size_t sections = 0;
     *users = (struct users){0};
@@ -65,7 +71,8 @@ static int compare_sections(const void *a, const void *b)
 
 struct config_user *users_find(const struct users *users, uint32_t section)
 {
-    const uint32_t *found = users->count ? bsearch(&section, users->section, users->count, sizeof section, compare_sections) : NULL;
+    const uint32_t *found =
+        users->count ? bsearch(&section, users->section, users->count, sizeof section, compare_sections) : NULL;
     return found ? &users->item[found - users->section] : NULL;
 }
 
@@ -83,7 +90,9 @@ void users_move(struct users *users, struct config *config, struct problems *pro
     for (size_t i = 1; i < users->count; i++) {
         const struct config_user *one = &users->item[i - 1], *two = &users->item[i];
         if (strcmp(one->name, two->name) == 0)
-            problems_add(problems, two->line, "user \"%s\" is given twice, first on line %u: put the rights into one section", two->name, one->line);
+            problems_add(problems, two->line,
+                         "user \"%s\" is given twice, first on line %u: put the rights into one section", two->name,
+                         one->line);
     }
     config->user = users->item;
     config->users = users->count;
@@ -130,22 +139,28 @@ static char *trim_text(char *text)
 }
 
 /** Parses a range such as "0..64MiB". Modifies `text`. On failure, writes the reason to `message`. */
-static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *range, char *message, size_t message_bytes)
+static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *range, char *message,
+                        size_t message_bytes)
 {
     char quoted[TEXT_QUOTE_BYTES], *dots = strstr(text, "..");
     struct err err;
     text_quote(text, quoted);
     if (!dots) {
-        snprintf(message, message_bytes, "%s is not a valid range: write FROM..TO, as in 0..64MiB, or all or none", quoted);
+        snprintf(message, message_bytes, "%s is not a valid range: write FROM..TO, as in 0..64MiB, or all or none",
+                 quoted);
         return false;
     }
     *dots = 0;
-    if (units_parse_bytes(trim_text(text), &range->from, &err) != MCOMP_OK || units_parse_bytes(trim_text(dots + 2), &range->to, &err) != MCOMP_OK)
+    if (units_parse_bytes(trim_text(text), &range->from, &err) != MCOMP_OK ||
+        units_parse_bytes(trim_text(dots + 2), &range->to, &err) != MCOMP_OK)
         snprintf(message, message_bytes, "%s", err.text);
     else if (range->from >= range->to)
-        snprintf(message, message_bytes, "%s has no address in it: write the end, which is not part of the range, after the start", quoted);
+        snprintf(message, message_bytes,
+                 "%s has no address in it: write the end, which is not part of the range, after the start", quoted);
     else if (grid_bytes && range->to > grid_bytes)
-        snprintf(message, message_bytes, "%s ends outside the grid, which has %" PRIu64 " bytes: write a smaller end, or all", quoted, grid_bytes);
+        snprintf(message, message_bytes,
+                 "%s ends outside the grid, which has %" PRIu64 " bytes: write a smaller end, or all", quoted,
+                 grid_bytes);
     else
         return true;
     return false;
@@ -172,7 +187,8 @@ static void merge_ranges(struct config_ranges *ranges)
     ranges->count = last_index + 1;
 }
 
-static bool parse_range_list(char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message, size_t message_bytes)
+static bool parse_range_list(char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message,
+                             size_t message_bytes)
 {
     for (char *next = text; next; ranges->count++) {
         char *part = next, *comma = strchr(next, ',');
@@ -186,7 +202,8 @@ static bool parse_range_list(char *text, uint64_t grid_bytes, struct config_rang
     return true;
 }
 
-bool users_parse_ranges(const char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message, size_t message_bytes)
+bool users_parse_ranges(const char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message,
+                        size_t message_bytes)
 {
     size_t max_ranges = 1;
     for (const char *c = text; *c; c++)
@@ -255,12 +272,14 @@ static bool parse_quota(const char *text, uint64_t *quota, char *message, size_t
     }
     *quota -= *quota % PAGE_BYTES;
     if (*quota == 0)
-        snprintf(message, message_bytes, "%s is less than one page of %u bytes: write a size such as \"2GiB\", or all for no limit", text_quote(text, quoted),
-                 PAGE_BYTES);
+        snprintf(message, message_bytes,
+                 "%s is less than one page of %u bytes: write a size such as \"2GiB\", or all for no limit",
+                 text_quote(text, quoted), PAGE_BYTES);
     return *quota > 0;
 }
 
-bool users_parse_right(struct config_user *user, const struct setting *setting, uint64_t grid_bytes, char *message, size_t message_bytes)
+bool users_parse_right(struct config_user *user, const struct setting *setting, uint64_t grid_bytes, char *message,
+                       size_t message_bytes)
 {
     void *field = (char *)user + setting->key->offset;
     if (setting->key->kind == KIND_RANGES) {
@@ -284,12 +303,14 @@ void users_print_quota(uint64_t quota, FILE *out)
 
 void users_check_limits(const struct users *users, const struct reading *reading, struct problems *problems)
 {
-    const struct schema_key *names_key = schema_find_key(SECTION_USER, "names"), *quota_key = schema_find_key(SECTION_USER, "quota");
+    const struct schema_key *names_key = schema_find_key(SECTION_USER, "names"),
+                            *quota_key = schema_find_key(SECTION_USER, "quota");
     const struct schema_key *max_names_key = schema_find_key(SECTION_USER, "max_names");
     for (size_t i = 0; i < reading->setting_count;) {
         uint32_t section = reading->settings[i].section;
         const struct setting *names = NULL, *quota = NULL, *max_names = NULL;
-        for (; i < reading->setting_count && reading->settings[i].section == section; i++) { /* the settings of a section are adjacent */
+        /* the settings of a section are adjacent */
+        for (; i < reading->setting_count && reading->settings[i].section == section; i++) {
             const struct setting *setting = &reading->settings[i];
             names = setting->key == names_key ? setting : names;
             quota = setting->key == quota_key ? setting : quota;
@@ -298,11 +319,15 @@ void users_check_limits(const struct users *users, const struct reading *reading
         const struct config_user *user = users_find(users, section);
         const struct setting *limit = quota ? quota : max_names;
         if (user && names && !quota)
-            problems_add(problems, names->line, "user \"%s\" has names, but no quota: add a size such as quota = \"2GiB\", or quota = \"all\" for no limit",
-                         user->name);
+            problems_add(
+                problems, names->line,
+                "user \"%s\" has names, but no quota: add a size such as quota = \"2GiB\", or quota = \"all\" for no limit",
+                user->name);
         else if (user && limit && !names)
-            problems_add(problems, limit->line, "user \"%s\" has %s, which only limits the regions that match its names: add names = \"%s:*\", or remove %s",
-                         user->name, limit->name, user->name, limit->name);
+            problems_add(
+                problems, limit->line,
+                "user \"%s\" has %s, which only limits the regions that match its names: add names = \"%s:*\", or remove %s",
+                user->name, limit->name, user->name, limit->name);
     }
 }
 

@@ -47,11 +47,16 @@ static enum mcomp_status find_used_address(void *self, uint64_t from, uint64_t t
 static struct region_source as_region_source(struct reader_context *source)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(source->reader);
-    return (struct region_source){.grid_bytes = header->segment_size * snapshot_initial_nodes(header), .segment_bytes = header->segment_size,
-                                  .atomic_bytes = UINT64_MAX, .read = read_bytes, .find_used = find_used_address, .self = source};
+    return (struct region_source){.grid_bytes = header->segment_size * snapshot_initial_nodes(header),
+                                  .segment_bytes = header->segment_size,
+                                  .atomic_bytes = UINT64_MAX,
+                                  .read = read_bytes,
+                                  .find_used = find_used_address,
+                                  .self = source};
 }
 
-enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes, struct err *err)
+enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size,
+                             uint32_t initial_nodes, struct err *err)
 {
     *image = (struct image){.reader = reader, .segment_size = segment_size, .initial_nodes = initial_nodes};
     const Mcomp__Snapshot__V1__Header *header = reader ? snapshot_reader_header(reader) : NULL;
@@ -60,18 +65,21 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
     struct reader_context source = {.reader = reader};
     const struct region_source old = as_region_source(&source);
     uint32_t nodes = image_node_count(reader, segment_size, initial_nodes);
-    enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * initial_nodes, segment_size, nodes - initial_nodes, err);
+    enum mcomp_status status =
+        region_move_plan(&image->move, &old, segment_size * initial_nodes, segment_size, nodes - initial_nodes, err);
     if (status == MCOMP_OK)
         status = region_move_check_target(&image->move, &old, err);
     if (status == MCOMP_OK && image->move.unplaced_name[0])
-        snprintf(image->problem, sizeof image->problem, "the region %s cannot be used: it has to be on one node, and fits on none of them",
+        snprintf(image->problem, sizeof image->problem,
+                 "the region %s cannot be used: it has to be on one node, and fits on none of them",
                  image->move.unplaced_name);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (source.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED)
         return status;
     if (status == MCOMP_ALREADY_EXISTS)
-        return err_wrap(err, MCOMP_FAILED_PRECONDITION, "the snapshot needs a grid with nodes = %u and its own segment_size",
+        return err_wrap(err, MCOMP_FAILED_PRECONDITION,
+                        "the snapshot needs a grid with nodes = %u and its own segment_size",
                         (unsigned)snapshot_initial_nodes(header));
     snprintf(image->problem, sizeof image->problem, "the named regions are lost: %.400s", err->text);
     return MCOMP_OK;
@@ -114,15 +122,20 @@ static enum mcomp_status find_used_reshaped(void *self, uint64_t from, uint64_t 
     struct reader_context source = {.reader = image->reader};
     uint64_t moved_end, moved = region_move_next_range(&image->move, from, &moved_end);
     *at = to;
-    enum mcomp_status status = image->reader ? find_used_address(&source, from, moved < to ? moved : to, at, err) : MCOMP_OK;
+    enum mcomp_status status =
+        image->reader ? find_used_address(&source, from, moved < to ? moved : to, at, err) : MCOMP_OK;
     image->file_is_damaged |= status == MCOMP_DATA_LOSS;
     return status;
 }
 
 struct region_source image_source(struct image *image)
 {
-    return (struct region_source){.grid_bytes = image->segment_size * image->initial_nodes, .segment_bytes = image->segment_size, .atomic_bytes = UINT64_MAX,
-                                  .read = read_reshaped, .find_used = find_used_reshaped, .self = image};
+    return (struct region_source){.grid_bytes = image->segment_size * image->initial_nodes,
+                                  .segment_bytes = image->segment_size,
+                                  .atomic_bytes = UINT64_MAX,
+                                  .read = read_reshaped,
+                                  .find_used = find_used_reshaped,
+                                  .self = image};
 }
 
 /* ---- the final image ---- */
@@ -136,7 +149,8 @@ enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t len
 
 uint64_t image_next_changed_range(const struct image *image, uint64_t address, uint64_t *end)
 {
-    uint64_t patched_end, patched = overlay_next_range(&image->overlay, address, &patched_end), moved = region_move_next_range(&image->move, address, end);
+    uint64_t patched_end, patched = overlay_next_range(&image->overlay, address, &patched_end),
+                          moved = region_move_next_range(&image->move, address, end);
     if (moved <= patched)
         return moved;
     *end = patched_end;

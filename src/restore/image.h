@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The data that a snapshot restores into a grid: its contents, padded with zeros. If the grid's shape has changed, regions move (core/regions/move.h).
- *  A recovery of only some nodes adds an overlay (placement.h). */
+/** The data that a snapshot restores into a grid: its contents, padded with zeros. If the grid's shape has changed,
+ *  regions move (core/regions/move.h). A recovery of only some nodes adds an overlay (placement.h). */
 #ifndef RESTORE_IMAGE_H
 #define RESTORE_IMAGE_H
 
@@ -15,26 +15,31 @@ struct image {
     uint64_t segment_size;          /* segment size of the target grid */
     uint32_t initial_nodes;         /* the target grid's setting `nodes` */
     struct region_move move;
-    struct overlay overlay;         /* applied after the move */
-    bool file_is_damaged;           /* a read has failed because of the file */
-    char problem[ERR_TEXT_BYTES];   /* describes regions that cannot be restored, or is empty */
+    struct overlay overlay;       /* applied after the move */
+    bool file_is_damaged;         /* a read has failed because of the file */
+    char problem[ERR_TEXT_BYTES]; /* describes regions that cannot be restored, or is empty */
 };
 
-/** Opens the image of a snapshot, which must fit into the grid. Call image_close() even on failure. Errors: RESOURCE_EXHAUSTED; DATA_LOSS if the file is
- *  damaged; FAILED_PRECONDITION if the snapshot has data where this grid has its region directory. */
-MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes, struct err *err);
+/** Opens the image of a snapshot, which must fit into the grid. Call image_close() even on failure. Errors:
+ *  RESOURCE_EXHAUSTED; DATA_LOSS if the file is damaged; FAILED_PRECONDITION if the snapshot has data where this grid
+ *  has its region directory. */
+MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size,
+                                        uint32_t initial_nodes, struct err *err);
 void image_close(struct image *image);
 
-/** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further nodes get zeros. */
+/** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further
+ *  nodes get zeros. */
 uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes);
 
 /** Returns a source for the image without its overlay. The image must not move. */
 struct region_source image_source(struct image *image);
 
 /** Reads the grid range [address, address + length) into `buf`. Errors: see snapshot_reader_read(). */
-MUST_CHECK enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err);
+MUST_CHECK enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t length, uint8_t *buf,
+                                        struct err *err);
 
-/** Finds the first page-aligned range at or after `address` in which the image may differ from the file. Returns its start, or UINT64_MAX if there is none. */
+/** Finds the first page-aligned range at or after `address` in which the image may differ from the file. Returns its
+ *  start, or UINT64_MAX if there is none. */
 uint64_t image_next_changed_range(const struct image *image, uint64_t address, uint64_t *end);
 
 #endif

@@ -12,8 +12,12 @@ struct live_grid {
 
 static enum mcomp_status report_needed_node(uint64_t node, const struct mcomp_error *error, struct err *err)
 {
-    return err_set(err, error->status, "node %" PRIu64 " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are "
-                   "now: %s", node, error->text);
+    return err_set(
+        err, error->status,
+        "node %" PRIu64
+        " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are "
+        "now: %s",
+        node, error->text);
 }
 
 static bool is_unreachable(enum mcomp_status status)
@@ -21,7 +25,8 @@ static bool is_unreachable(enum mcomp_status status)
     return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
 }
 
-static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count, struct err *err)
+static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count,
+                                     struct err *err)
 {
     const struct restore_plan *plan = live->plan;
     struct mcomp_error error;
@@ -40,7 +45,8 @@ static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, s
     return read_ranges(self, &(struct mcomp_range){MCOMP_RANGE_READ, address, length, bytes}, 1, err);
 }
 
-static enum mcomp_status read_words(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words, struct err *err)
+static enum mcomp_status read_words(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words,
+                                    struct err *err)
 {
     struct mcomp_range ranges[PLACEMENT_WORDS_MAX] = {0};
     for (size_t i = 0; i < count; i++)
@@ -49,14 +55,16 @@ static enum mcomp_status read_words(void *self, uint64_t address, uint64_t strid
 }
 
 /** Fetches a surviving node's name table, and records its state. */
-static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables, struct err *err)
+static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables,
+                                    struct err *err)
 {
     struct mcomp_node_status report;
     struct mcomp_error error;
     if (plan->stopped(plan->arg))
         return err_set(err, MCOMP_CANCELLED, "interrupted");
     enum mcomp_status status = mcomp_node_status(plan->grid, node, &report, plan->timeout_ms, &error);
-    if (plan->skips_silent_nodes && (status == MCOMP_OK ? report.restore_state != MCOMP_RESTORE_STATE_NONE : is_unreachable(status))) {
+    if (plan->skips_silent_nodes &&
+        (status == MCOMP_OK ? report.restore_state != MCOMP_RESTORE_STATE_NONE : is_unreachable(status))) {
         tables->state[node] = TABLE_UNREACHABLE;
         return MCOMP_OK;
     }
@@ -66,8 +74,10 @@ static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t no
     return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? MCOMP_OK : report_needed_node(node, &error, err);
 }
 
-/** Adjusts the image for a grid with rights by name. It is never restored as it is: that could put one user's bytes into another's region. */
-static enum mcomp_status adjust_with_tables(const struct restore_plan *plan, struct placement_input input, struct image *image, struct err *err)
+/** Adjusts the image for a grid with rights by name. It is never restored as it is: that could put one user's bytes
+ *  into another's region. */
+static enum mcomp_status adjust_with_tables(const struct restore_plan *plan, struct placement_input input,
+                                            struct image *image, struct err *err)
 {
     struct name_tables tables = {0};
     bool has_lost_directory = plan->only[mcomp_nodes(plan->grid) - 1];
@@ -87,8 +97,11 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
     struct live_grid live = {.plan = plan};
     const struct placement_input input = {
         .snapshot = image_source(image),
-        .live = {.grid_bytes = mcomp_size(plan->grid), .segment_bytes = mcomp_segment_size(plan->grid), .atomic_bytes = mcomp_max_message(plan->grid),
-                 .read = read_bytes, .self = &live},
+        .live = {.grid_bytes = mcomp_size(plan->grid),
+                 .segment_bytes = mcomp_segment_size(plan->grid),
+                 .atomic_bytes = mcomp_max_message(plan->grid),
+                 .read = read_bytes,
+                 .self = &live},
         .read_words = read_words,
         .nodes = plan->nodes,
         .lost = plan->only,
@@ -102,8 +115,11 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
     if (!is_skipped && live.status != MCOMP_PERMISSION_DENIED)
         return status;
     if (is_skipped)
-        snprintf(image->problem, sizeof image->problem, "node %" PRIu64 " did not respond: if it comes back with its memory, restore by name the dictionaries, "
-                 "queues and logs that have migrated since the snapshot", live.node);
+        snprintf(image->problem, sizeof image->problem,
+                 "node %" PRIu64
+                 " did not respond: if it comes back with its memory, restore by name the dictionaries, "
+                 "queues and logs that have migrated since the snapshot",
+                 live.node);
     overlay_free(&image->overlay);
     return MCOMP_OK;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The surviving nodes' name tables, merged. On a grid with rights by name, they are the only evidence of who owns memory after the region directory is lost,
- *  because users can forge everything that is in the memory itself. No I/O. */
+/** The surviving nodes' name tables, merged. On a grid with rights by name, they are the only evidence of who owns
+ *  memory after the region directory is lost, because users can forge everything that is in the memory itself. No
+ *  I/O. */
 #ifndef RESTORE_NAME_TABLES_H
 #define RESTORE_NAME_TABLES_H
 
@@ -20,9 +21,10 @@ struct name_tables {
     size_t count, capacity;
 };
 
-/** Adds an entry of a node's table. A region that spans nodes is in several tables, and is added once. If two tables disagree about who owns some memory, the
- *  first entry stays, and becomes suspect. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status name_tables_add(struct name_tables *tables, const struct region_entry *entry, struct err *err);
+/** Adds an entry of a node's table. A region that spans nodes is in several tables, and is added once. If two tables
+ *  disagree about who owns some memory, the first entry stays, and becomes suspect. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status name_tables_add(struct name_tables *tables, const struct region_entry *entry,
+                                             struct err *err);
 
 /** Returns an entry that overlaps [from, to), or NULL. */
 const struct region_entry *name_tables_find_overlap(const struct name_tables *tables, uint64_t from, uint64_t to);

@@ -55,8 +55,8 @@ void overlay_free(struct overlay *overlay)
     *overlay = (struct overlay){0};
 }
 
-static enum mcomp_status apply_patch(const struct patch *patch, const struct region_source *base, uint64_t address, uint64_t length, uint8_t *bytes,
-                                     struct err *err)
+static enum mcomp_status apply_patch(const struct patch *patch, const struct region_source *base, uint64_t address,
+                                     uint64_t length, uint8_t *bytes, struct err *err)
 {
     uint64_t from = patch->address > address ? patch->address : address;
     uint64_t to = patch->address + patch->bytes < address + length ? patch->address + patch->bytes : address + length;
@@ -72,8 +72,8 @@ static enum mcomp_status apply_patch(const struct patch *patch, const struct reg
     return MCOMP_OK;
 }
 
-enum mcomp_status overlay_apply(const struct overlay *overlay, const struct region_source *base, uint64_t address, uint64_t length, uint8_t *bytes,
-                                struct err *err)
+enum mcomp_status overlay_apply(const struct overlay *overlay, const struct region_source *base, uint64_t address,
+                                uint64_t length, uint8_t *bytes, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (enum patch_kind kind = PATCH_ZEROS; kind <= PATCH_DATA; kind++)

@@ -30,10 +30,11 @@ void overlay_add_data(struct overlay *overlay, uint64_t address, uint64_t bytes,
 void overlay_free(struct overlay *overlay);
 
 /** Applies the patches to `bytes`, which holds [address, address + length) of `base`. Errors: those of `base`. */
-MUST_CHECK enum mcomp_status overlay_apply(const struct overlay *overlay, const struct region_source *base, uint64_t address, uint64_t length, uint8_t *bytes,
-                                           struct err *err);
+MUST_CHECK enum mcomp_status overlay_apply(const struct overlay *overlay, const struct region_source *base,
+                                           uint64_t address, uint64_t length, uint8_t *bytes, struct err *err);
 
-/** Finds the first page-aligned range at or after `address` that a patch changes. Returns its start, or UINT64_MAX if there is none. */
+/** Finds the first page-aligned range at or after `address` that a patch changes. Returns its start, or UINT64_MAX if
+ *  there is none. */
 uint64_t overlay_next_range(const struct overlay *overlay, uint64_t address, uint64_t *end);
 
 #endif

@@ -23,11 +23,12 @@ void placement_report(const struct placement *placement, const char *format, ...
         (void)!snprintf(placement->problem + length, ERR_TEXT_BYTES - length, "%s%s", length ? "; " : "", sentence);
 }
 
-bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes, char base_name[MCOMP_REGION_NAME_BYTES])
+bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes,
+                        char base_name[MCOMP_REGION_NAME_BYTES])
 {
     const struct mcomp_region_info *info = &entry->info;
-    if (entry->state != REGION_IN_USE || info->type[0] || info->bytes < DICT_BLOCK_BYTES || !region_is_structure_name(info->name) ||
-        info->bytes > segment_bytes - info->address % segment_bytes)
+    if (entry->state != REGION_IN_USE || info->type[0] || info->bytes < DICT_BLOCK_BYTES ||
+        !region_is_structure_name(info->name) || info->bytes > segment_bytes - info->address % segment_bytes)
         return false;
     if (region_parse_part_name(info->name, NULL))
         return region_part_number(info, base_name) > 0;
@@ -40,8 +41,8 @@ bool part_is_migration_entry(const struct region_entry *entry)
     return entry->is_protected && strncmp(entry->info.name, MIGRATION_PREFIX, sizeof MIGRATION_PREFIX - 1) == 0;
 }
 
-enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory, uint64_t address, struct part *part, bool *found,
-                            struct err *err)
+enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory,
+                            uint64_t address, struct part *part, bool *found, struct err *err)
 {
     uint8_t page[REGION_ENTRY_COPY_AT + REGION_ENTRY_BYTES];
     struct err ignored;
@@ -54,8 +55,10 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
         return status;
     memcpy(part->header, page, sizeof part->header);
     part->has_copy = part->dict.first >= sizeof page &&
-                     region_entry_decode(page + REGION_ENTRY_COPY_AT, region_directory_start(directory), &part->entry, &ignored) == MCOMP_OK &&
-                     part->entry.info.address == address && part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
+                     region_entry_decode(page + REGION_ENTRY_COPY_AT, region_directory_start(directory), &part->entry,
+                                         &ignored) == MCOMP_OK &&
+                     part->entry.info.address == address &&
+                     part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
     return MCOMP_OK;
 }
 
@@ -94,7 +97,8 @@ static uint32_t count_equal_parts(const struct part_list *list, const struct par
 {
     for (size_t i = 0; list && i < list->count; i++) {
         const struct part *first = &list->items[i];
-        if (strcmp(first->entry.info.name, part->base_name) == 0 && first->dict.seed == part->dict.seed && !hash_range_is_set(first->dict.range))
+        if (strcmp(first->entry.info.name, part->base_name) == 0 && first->dict.seed == part->dict.seed &&
+            !hash_range_is_set(first->dict.range))
             return first->dict.is_log ? 1 : first->dict.parts;
     }
     return 0;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The parts of dictionaries, queues and logs, as found in a snapshot or on a running node. Shared by the files that implement placement.h. */
+/** The parts of dictionaries, queues and logs, as found in a snapshot or on a running node. Shared by the files that
+ *  implement placement.h. */
 #ifndef RESTORE_PARTS_H
 #define RESTORE_PARTS_H
 
@@ -53,22 +54,25 @@ static inline bool placement_is_lost(const struct placement *placement, uint64_t
 static inline enum table_state placement_table_state(const struct placement *placement, uint64_t address)
 {
     uint64_t node = address / placement->input->snapshot.segment_bytes;
-    return placement->input->tables && node < placement->input->nodes ? placement->input->tables->state[node] : TABLE_ABSENT;
+    return placement->input->tables && node < placement->input->nodes ? placement->input->tables->state[node]
+                                                                      : TABLE_ABSENT;
 }
 
 /** Appends a sentence to the description of what could not be recovered. */
 void placement_report(const struct placement *placement, const char *format, ...) PRINTF_LIKE(2, 3);
 
 /** Returns true if the entry may hold a part, judging by its name, state and extent. Then sets `base_name`. */
-bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes, char base_name[MCOMP_REGION_NAME_BYTES]);
+bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes,
+                        char base_name[MCOMP_REGION_NAME_BYTES]);
 
 /** Returns true if the entry is the target of a migration, or its source after the cutover. */
 bool part_is_migration_entry(const struct region_entry *entry);
 
-/** Reads the first page of a possible part. If it has a valid header, sets *found and fills in `header`, `dict` and `has_copy`. With a copy, also sets `entry`
- *  and `base_name` from it. `directory` gives the grid's shape. Errors: those of `source`. */
-MUST_CHECK enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory, uint64_t address, struct part *part,
-                                       bool *found, struct err *err);
+/** Reads the first page of a possible part. If it has a valid header, sets *found and fills in `header`, `dict` and
+ *  `has_copy`. With a copy, also sets `entry` and `base_name` from it. `directory` gives the grid's shape. Errors:
+ *  those of `source`. */
+MUST_CHECK enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory,
+                                       uint64_t address, struct part *part, bool *found, struct err *err);
 
 /** Returns the length that the part's region needs for the blocks in use. */
 static inline uint64_t part_used_bytes(const struct part *part)
@@ -85,8 +89,8 @@ const struct part *part_list_find_address(const struct part_list *list, uint64_t
 /** Returns any part of the structure, or NULL. */
 const struct part *part_list_find_structure(const struct part_list *list, const char *base_name);
 
-/** Sets `keys` in all parts. A part without a range needs the number of parts, which is in the header of the structure's first region. That is looked up in
- *  `list`, and then in `fallback`, which may be NULL. */
+/** Sets `keys` in all parts. A part without a range needs the number of parts, which is in the header of the
+ *  structure's first region. That is looked up in `list`, and then in `fallback`, which may be NULL. */
 void part_list_set_keys(struct part_list *list, const struct part_list *fallback);
 
 #endif

@@ -28,8 +28,9 @@ static enum mcomp_status read_checked(void *self, uint64_t address, void *bytes,
 enum directory_state { DIRECTORY_VALID, DIRECTORY_ABSENT, DIRECTORY_UNUSABLE };
 
 /** Reads a directory. Unless it is valid, yields an empty one. Owns: the caller calls region_directory_free(). */
-static enum mcomp_status read_directory(const struct placement *placement, const struct region_source *source, struct region_directory *directory,
-                                        enum directory_state *state, struct err *err)
+static enum mcomp_status read_directory(const struct placement *placement, const struct region_source *source,
+                                        struct region_directory *directory, enum directory_state *state,
+                                        struct err *err)
 {
     struct checked_source checked = {.source = source};
     struct region_source wrapper = *source;
@@ -38,10 +39,12 @@ static enum mcomp_status read_directory(const struct placement *placement, const
     enum mcomp_status status = region_directory_read(directory, &wrapper, err);
     directory->added_nodes = placement->input->nodes - (uint32_t)(source->grid_bytes / source->segment_bytes);
     *state = status == MCOMP_OK ? DIRECTORY_VALID : status == MCOMP_NOT_FOUND ? DIRECTORY_ABSENT : DIRECTORY_UNUSABLE;
-    if (status == MCOMP_OK || checked.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_ABORTED)
+    if (status == MCOMP_OK || checked.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED ||
+        status == MCOMP_ABORTED)
         return status;
     if (*state == DIRECTORY_UNUSABLE && placement->input->tables)
-        return err_wrap(err, MCOMP_FAILED_PRECONDITION, "users could get each other's data, so choose 'rewind' or 'empty'; in the %s",
+        return err_wrap(err, MCOMP_FAILED_PRECONDITION,
+                        "users could get each other's data, so choose 'rewind' or 'empty'; in the %s",
                         source == &placement->input->live ? "grid" : "snapshot");
     directory->header = (struct region_header){.slots = region_default_slots(source->segment_bytes), .next_id = 1};
     if (*state == DIRECTORY_UNUSABLE)
@@ -72,24 +75,28 @@ static enum mcomp_status load_old_parts(struct placement *placement, struct err 
 
 /* ---- matching current parts with the snapshot's ---- */
 
-/** Returns the snapshot's part that has all keys of the current entry, judging only by names and ranges. Returns NULL if there is none. */
-static const struct part *find_source(const struct placement *placement, const struct region_entry *entry, const char *base_name)
+/** Returns the snapshot's part that has all keys of the current entry, judging only by names and ranges. Returns NULL
+ *  if there is none. */
+static const struct part *find_source(const struct placement *placement, const struct region_entry *entry,
+                                      const char *base_name)
 {
     for (size_t i = 0; i < placement->old_parts.count; i++) {
         const struct part *old = &placement->old_parts.items[i];
-        bool has_keys = hash_range_is_set(entry->range)
-                            ? old->keys.first <= entry->range.first && entry->range.last <= old->keys.last && !old->dict.is_log && !old->dict.attempts
-                            : strcmp(old->entry.info.name, entry->info.name) == 0 && !hash_range_is_set(old->dict.range);
+        bool has_keys =
+            hash_range_is_set(entry->range)
+                ? old->keys.first <= entry->range.first && entry->range.last <= old->keys.last && !old->dict.is_log &&
+                      !old->dict.attempts
+                : strcmp(old->entry.info.name, entry->info.name) == 0 && !hash_range_is_set(old->dict.range);
         if (has_keys && strcmp(old->base_name, base_name) == 0)
             return old;
     }
     return NULL;
 }
 
-/** Determines whether the snapshot's part `old` fits the other parts that the structure has now. It does not if a dictionary of several parts was dropped and
- *  created again, since all parts must have the same seed. */
-static enum mcomp_status check_siblings(const struct placement *placement, const struct region_directory *current, const struct part *old, bool *fits,
-                                        struct err *err)
+/** Determines whether the snapshot's part `old` fits the other parts that the structure has now. It does not if a
+ *  dictionary of several parts was dropped and created again, since all parts must have the same seed. */
+static enum mcomp_status check_siblings(const struct placement *placement, const struct region_directory *current,
+                                        const struct part *old, bool *fits, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 0;
@@ -105,13 +112,15 @@ static enum mcomp_status check_siblings(const struct placement *placement, const
             continue;
         struct part sibling;
         bool found;
-        enum mcomp_status status = part_read(&placement->input->live, current, entry->info.address, &sibling, &found, err);
+        enum mcomp_status status =
+            part_read(&placement->input->live, current, entry->info.address, &sibling, &found, err);
         *fits = found && sibling.dict.seed == old->dict.seed;
         if (status != MCOMP_OK || found)
             return status;
     }
     bool is_whole = parts == 1 && old->keys.first == 0 && old->keys.last == UINT32_MAX;
-    *fits = is_whole || entry_is_same_region(region_find(current, old->base_name), region_find(&placement->old, old->base_name));
+    *fits = is_whole ||
+            entry_is_same_region(region_find(current, old->base_name), region_find(&placement->old, old->base_name));
     return MCOMP_OK;
 }
 
@@ -133,35 +142,44 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
         overlay_add_data(overlay, to->address, sizeof header, header);
     }
     /* The next recovery may use the same snapshot, and lose the directory. */
-    if ((has_moved || has_new_range || (old->has_copy && !entry_is_same_region(&old->entry, entry))) && old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {
+    if ((has_moved || has_new_range || (old->has_copy && !entry_is_same_region(&old->entry, entry))) &&
+        old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {
         region_entry_encode(entry, copy);
         overlay_add_data(overlay, to->address + REGION_ENTRY_COPY_AT, sizeof copy, copy);
     }
 }
 
 /** Reports that a part starts empty, if the snapshot may have some of its keys. */
-static void report_unused_data(const struct placement *placement, const struct region_directory *current, const struct region_entry *entry,
-                               const char *base_name, bool is_too_short)
+static void report_unused_data(const struct placement *placement, const struct region_directory *current,
+                               const struct region_entry *entry, const char *base_name, bool is_too_short)
 {
-    bool spans_old_parts = hash_range_is_set(entry->range) && part_list_find_structure(&placement->old_parts, base_name) &&
-                           entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
+    bool spans_old_parts =
+        hash_range_is_set(entry->range) && part_list_find_structure(&placement->old_parts, base_name) &&
+        entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
     if (is_too_short || spans_old_parts)
-        placement_report(placement, "%s starts empty, because the snapshot has no part that fits it: restore %s by name", entry->info.name, base_name);
+        placement_report(placement,
+                         "%s starts empty, because the snapshot has no part that fits it: restore %s by name",
+                         entry->info.name, base_name);
 }
 
-/** Adds the patches for one region that is on a lost node now. Sets *source to the snapshot's part from which it gets its data, or to NULL. */
-static enum mcomp_status restore_region(const struct placement *placement, const struct region_directory *current, const struct region_entry *entry,
-                                        const struct part **source, struct overlay *overlay, struct err *err)
+/** Adds the patches for one region that is on a lost node now. Sets *source to the snapshot's part from which it gets
+ *  its data, or to NULL. */
+static enum mcomp_status restore_region(const struct placement *placement, const struct region_directory *current,
+                                        const struct region_entry *entry, const struct part **source,
+                                        struct overlay *overlay, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     *source = NULL;
     if (!part_get_base_name(entry, current->segment_bytes, base_name))
         return MCOMP_OK;
     const struct part *old = find_source(placement, entry, base_name);
-    bool is_same_structure = entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
-    if (old && old->entry.is_suspect && !entry->is_suspect && !is_same_structure) /* It was dropped instead of trusted, so its data may be another user's. */
+    bool is_same_structure =
+        entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
+    /* It was dropped instead of trusted, so its data may be another user's. */
+    if (old && old->entry.is_suspect && !entry->is_suspect && !is_same_structure)
         old = NULL;
-    const struct region_entry *same_place = region_find_overlap(&placement->old, entry->info.address, entry->info.address + 1, NULL);
+    const struct region_entry *same_place =
+        region_find_overlap(&placement->old, entry->info.address, entry->info.address + 1, NULL);
     bool fits = false;
     enum mcomp_status status = old ? check_siblings(placement, current, old, &fits, err) : MCOMP_OK;
     if (status != MCOMP_OK)
@@ -174,13 +192,16 @@ static enum mcomp_status restore_region(const struct placement *placement, const
     if (!old || fits)
         report_unused_data(placement, current, entry, base_name, fits);
     /* Unless it holds an application's own data, the region was created or first opened after the snapshot. */
-    if (!entry->info.in_place && (!entry_is_same_region(same_place, entry) || part_list_find_address(&placement->old_parts, entry->info.address)))
+    if (!entry->info.in_place && (!entry_is_same_region(same_place, entry) ||
+                                  part_list_find_address(&placement->old_parts, entry->info.address)))
         overlay_add_zeros(overlay, entry->info.address, entry->info.bytes);
     return MCOMP_OK;
 }
 
-/** Fills the parts that `current` has on lost nodes, and zeroes the snapshot's parts that have left. Otherwise an idle client could write to the stale copy. */
-static enum mcomp_status follow_directory(const struct placement *placement, const struct region_directory *current, struct overlay *overlay, struct err *err)
+/** Fills the parts that `current` has on lost nodes, and zeroes the snapshot's parts that have left. Otherwise an idle
+ *  client could write to the stale copy. */
+static enum mcomp_status follow_directory(const struct placement *placement, const struct region_directory *current,
+                                          struct overlay *overlay, struct err *err)
 {
     const struct part_list *parts = &placement->old_parts;
     bool *stays = calloc(parts->count + 1, sizeof *stays);
@@ -207,7 +228,8 @@ static enum mcomp_status follow_directory(const struct placement *placement, con
     return status;
 }
 
-enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay, char problem[ERR_TEXT_BYTES], struct err *err)
+enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay,
+                                   char problem[ERR_TEXT_BYTES], struct err *err)
 {
     struct placement placement = {.input = input, .problem = problem};
     struct region_directory current = {0};
@@ -217,13 +239,16 @@ enum mcomp_status placement_adjust(const struct placement_input *input, struct o
         status = load_old_parts(&placement, err);
     if (status == MCOMP_OK && old_state != DIRECTORY_UNUSABLE && placement.old.header.slots > 0) {
         state = DIRECTORY_VALID;
-        status = placement_is_lost(&placement, input->live.grid_bytes - 1) ? rebuild_directory(&placement, &current, overlay, err)
-                                                                           : read_directory(&placement, &input->live, &current, &state, err);
+        status = placement_is_lost(&placement, input->live.grid_bytes - 1)
+                     ? rebuild_directory(&placement, &current, overlay, err)
+                     : read_directory(&placement, &input->live, &current, &state, err);
     }
     if (status == MCOMP_OK && state == DIRECTORY_VALID)
         status = follow_directory(&placement, &current, overlay, err);
     region_directory_free(&current);
     region_directory_free(&placement.old);
     free(placement.old_parts.items);
-    return status == MCOMP_OK && overlay->out_of_memory ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery") : status;
+    return status == MCOMP_OK && overlay->out_of_memory
+               ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery")
+               : status;
 }

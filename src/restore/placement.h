@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Adjusts a snapshot for the recovery of some nodes, while the others keep their data.
  *
- *  Dictionaries, queues and logs may have grown, migrated or split since the snapshot. Restoring the lost nodes byte for byte would then leave a part empty,
- *  without a name, or live in two places. Instead, each part that is now on a lost node gets its snapshot data at its current address. The surviving nodes are
- *  only read. docs/internals/recovery.md has the rules. All I/O goes through callbacks. */
+ *  Dictionaries, queues and logs may have grown, migrated or split since the snapshot. Restoring the lost nodes byte
+ *  for byte would then leave a part empty, without a name, or live in two places. Instead, each part that is now on a
+ *  lost node gets its snapshot data at its current address. The surviving nodes are only read.
+ *  docs/internals/recovery.md has the rules. All I/O goes through callbacks. */
 #ifndef RESTORE_PLACEMENT_H
 #define RESTORE_PLACEMENT_H
 
@@ -13,7 +14,8 @@
 
 #define PLACEMENT_WORDS_MAX 256u /* maximum `count` of placement_input.read_words */
 
-/** Callbacks that compare the users' rights by range on a secured grid. Rights by name follow the entry, and are protected by placement_input.tables. */
+/** Callbacks that compare the users' rights by range on a secured grid. Rights by name follow the entry, and are
+ *  protected by placement_input.tables. */
 struct placement_rights {
     /** Returns true if each user who may write any byte of `span` may write all of `other`. */
     bool (*writers_may_write)(struct region_span span, struct region_span other);
@@ -25,15 +27,19 @@ struct placement_input {
     struct region_source snapshot; /* the snapshot, in the shape of the grid; needs find_used */
     struct region_source live;     /* the running grid; read only on surviving nodes */
     /** Reads `count` 8-byte words of one surviving node, `stride` bytes apart. Gets live.self. */
-    enum mcomp_status (*read_words)(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words, struct err *err);
+    enum mcomp_status (*read_words)(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words,
+                                    struct err *err);
     uint32_t nodes;                        /* node count, including added nodes */
     const bool *lost;                      /* borrowed; per node, true if it is being restored */
     const struct placement_rights *rights; /* borrowed; NULL on a grid without security */
-    const struct name_tables *tables;      /* borrowed; NULL unless users have rights by name. Empty if the directory's node survived */
+    /* borrowed; NULL unless users have rights by name. Empty if the directory's node survived */
+    const struct name_tables *tables;
 };
 
-/** Adds the patches for the lost nodes to `overlay`. If a structure cannot get its data back, appends a description to the string `problem`, and succeeds.
- *  Errors: RESOURCE_EXHAUSTED; FAILED_PRECONDITION if users have rights by name, and a directory is damaged; those of the callbacks. */
-MUST_CHECK enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay, char problem[ERR_TEXT_BYTES], struct err *err);
+/** Adds the patches for the lost nodes to `overlay`. If a structure cannot get its data back, appends a description to
+ *  the string `problem`, and succeeds. Errors: RESOURCE_EXHAUSTED; FAILED_PRECONDITION if users have rights by name,
+ *  and a directory is damaged; those of the callbacks. */
+MUST_CHECK enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay,
+                                              char problem[ERR_TEXT_BYTES], struct err *err);
 
 #endif

@@ -4,10 +4,11 @@
  *   2. the snapshot's parts on lost nodes, at their old address, for keys that no survivor has;
  *   3. the snapshot's other regions;
  *   4. regions in gaps of lost nodes, for the keys that are still missing.
- * With rights by name, the survivors' name tables replace the snapshot's entries for their memory. Their plain regions are added before all these, and their
- * regions that should hold a part but do not, after them.
- * Clients refuse a dictionary whose ranges have a hole. So if a surviving part's dictionary is left with one, the steps are repeated, and structures without a
- * surviving part, which may have been dropped, get only the space that is left. */
+ * With rights by name, the survivors' name tables replace the snapshot's entries for their memory. Their plain regions
+ * are added before all these, and their regions that should hold a part but do not, after them.
+ * Clients refuse a dictionary whose ranges have a hole. So if a surviving part's dictionary is left with one, the steps
+ * are repeated, and structures without a surviving part, which may have been dropped, get only the space that is
+ * left. */
 #include "restore/rebuild.h"
 
 #include <inttypes.h>
@@ -20,10 +21,10 @@
 #include "restore/survivors.h"
 
 #define NO_SLOT UINT32_MAX
-#define ID_MAX (UINT64_C(1) << 62)             /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
-#define EMPTY_PART_BYTES (UINT64_C(1) << 20)   /* length of a part that starts empty */
+#define ID_MAX (UINT64_C(1) << 62) /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
+#define EMPTY_PART_BYTES (UINT64_C(1) << 20) /* length of a part that starts empty */
 #define EMPTY_PART_BYTES_MIN (UINT64_C(256) << 10)
-#define LISTED_NODES_MAX 4u                    /* node numbers in one warning */
+#define LISTED_NODES_MAX 4u /* node numbers in one warning */
 #define ALL_KEYS ((struct hash_range){0, UINT32_MAX})
 
 /** Selects structures by whether they have a part on a surviving node. */
@@ -40,19 +41,22 @@ struct rebuild {
 static bool belongs_to(const struct rebuild *rebuild, const struct region_entry *entry, const char *base_name)
 {
     char base_of_entry[MCOMP_REGION_NAME_BYTES];
-    return part_get_base_name(entry, rebuild->directory->segment_bytes, base_of_entry) && strcmp(base_of_entry, base_name) == 0;
+    return part_get_base_name(entry, rebuild->directory->segment_bytes, base_of_entry) &&
+           strcmp(base_of_entry, base_name) == 0;
 }
 
 /** Returns true if a surviving part of the dictionary has a hash range. Then all its parts need one. */
 static bool has_ranged_survivor(const struct rebuild *rebuild, const char *base_name)
 {
     for (size_t i = 0; i < rebuild->survivors.count; i++)
-        if (hash_range_is_set(rebuild->survivors.items[i].dict.range) && strcmp(rebuild->survivors.items[i].base_name, base_name) == 0)
+        if (hash_range_is_set(rebuild->survivors.items[i].dict.range) &&
+            strcmp(rebuild->survivors.items[i].base_name, base_name) == 0)
             return true;
     return false;
 }
 
-/** Names a part with a hash range. The lowest keys are always in the first region. Others keep their number if it is free. Returns false if none is. */
+/** Names a part with a hash range. The lowest keys are always in the first region. Others keep their number if it is
+ *  free. Returns false if none is. */
 static bool name_ranged_part(const struct rebuild *rebuild, const char *base_name, struct region_entry *entry)
 {
     struct err ignored;
@@ -61,19 +65,22 @@ static bool name_ranged_part(const struct rebuild *rebuild, const char *base_nam
         return region_format_part_name(base_name, 0, entry->info.name, &ignored) == MCOMP_OK;
     entry->info.one_node = true; /* as region_part_number() requires */
     entry->info.in_place = false;
-    entry->info.alignment = entry->info.alignment > REGION_PART_ALIGNMENT ? entry->info.alignment : REGION_PART_ALIGNMENT;
+    entry->info.alignment =
+        entry->info.alignment > REGION_PART_ALIGNMENT ? entry->info.alignment : REGION_PART_ALIGNMENT;
     if (number > 0 && !region_find(rebuild->directory, entry->info.name))
         return true;
     for (number = 1; number < REGION_DICT_PARTS_MAX; number++) {
         if (region_format_part_name(base_name, number, entry->info.name, &ignored) != MCOMP_OK)
             return false;
-        if (!region_find(rebuild->directory, entry->info.name) && !region_find(&rebuild->placement->old, entry->info.name))
+        if (!region_find(rebuild->directory, entry->info.name) &&
+            !region_find(&rebuild->placement->old, entry->info.name))
             return true;
     }
     return false;
 }
 
-/** Adds an entry. Returns false if its name or memory is taken, or the directory is full. Ids and slots are made unique later. */
+/** Adds an entry. Returns false if its name or memory is taken, or the directory is full. Ids and slots are made unique
+ *  later. */
 static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
 {
     struct region_directory *directory = rebuild->directory;
@@ -82,7 +89,8 @@ static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
     if (overlaps || (entry->state == REGION_IN_USE && region_find(directory, entry->info.name)))
         return false;
     if (directory->count == directory->header.slots) {
-        placement_report(rebuild->placement, "the region %s has lost its name, because the region directory is full", entry->info.name);
+        placement_report(rebuild->placement, "the region %s has lost its name, because the region directory is full",
+                         entry->info.name);
         return false;
     }
     directory->entries[directory->count++] = *entry;
@@ -91,7 +99,8 @@ static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
 
 static bool add_part(struct rebuild *rebuild, const char *base_name, struct region_entry entry)
 {
-    return (!hash_range_is_set(entry.range) || name_ranged_part(rebuild, base_name, &entry)) && add_entry(rebuild, &entry);
+    return (!hash_range_is_set(entry.range) || name_ranged_part(rebuild, base_name, &entry)) &&
+           add_entry(rebuild, &entry);
 }
 
 static void add_survivors(struct rebuild *rebuild)
@@ -114,18 +123,22 @@ static bool is_superseded(const struct rebuild *rebuild, const struct region_ent
         return placement_is_lost(placement, entry->info.address);
     if (!part_get_base_name(entry, placement->old.segment_bytes, base_name))
         return false;
-    return part_list_find_address(&placement->old_parts, entry->info.address) || hash_range_is_set(entry->range) || has_ranged_survivor(rebuild, base_name);
+    return part_list_find_address(&placement->old_parts, entry->info.address) || hash_range_is_set(entry->range) ||
+           has_ranged_survivor(rebuild, base_name);
 }
 
-/** Checks a snapshot's entry against the name tables. Returns false if a table replaces it. If a node of its memory has no table, makes it suspect. */
+/** Checks a snapshot's entry against the name tables. Returns false if a table replaces it. If a node of its memory has
+ *  no table, makes it suspect. */
 static bool verify_old_entry(const struct placement *placement, struct region_entry *entry)
 {
     const uint64_t segment = placement->old.segment_bytes;
-    for (uint64_t address = entry->info.address / segment * segment; address < entry_span(entry).to; address += segment) {
+    for (uint64_t address = entry->info.address / segment * segment; address < entry_span(entry).to;
+         address += segment) {
         if (placement_is_lost(placement, address))
             continue;
         /* The memory of a dropped region or of a migration would be zeroed unasked, although it may hold newer data. */
-        if (placement_table_state(placement, address) == TABLE_PRESENT || entry->state != REGION_IN_USE || part_is_migration_entry(entry))
+        if (placement_table_state(placement, address) == TABLE_PRESENT || entry->state != REGION_IN_USE ||
+            part_is_migration_entry(entry))
             return false;
         entry->is_suspect = true;
     }
@@ -137,7 +150,8 @@ static void add_other_regions(struct rebuild *rebuild)
     const struct placement *placement = rebuild->placement;
     for (size_t i = 0; i < placement->old.count; i++) {
         struct region_entry entry = placement->old.entries[i];
-        if (!is_superseded(rebuild, &entry) && (!placement->input->tables || DEFECT(NO_VERIFY) || verify_old_entry(placement, &entry)))
+        if (!is_superseded(rebuild, &entry) &&
+            (!placement->input->tables || DEFECT(NO_VERIFY) || verify_old_entry(placement, &entry)))
             (void)add_entry(rebuild, &entry);
     }
 }
@@ -148,11 +162,13 @@ static void add_listed_plain_regions(struct rebuild *rebuild)
     const struct name_tables *tables = rebuild->placement->input->tables;
     char base_name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; tables && i < tables->count && !DEFECT(NO_VERIFY); i++)
-        if (!part_get_base_name(&tables->entries[i], rebuild->directory->segment_bytes, base_name) && !part_is_migration_entry(&tables->entries[i]))
+        if (!part_get_base_name(&tables->entries[i], rebuild->directory->segment_bytes, base_name) &&
+            !part_is_migration_entry(&tables->entries[i]))
             (void)add_entry(rebuild, &tables->entries[i]);
 }
 
-/** Adds the name tables' remaining regions: those of migrations, and those of structures without a usable header, unless they would damage a dictionary. */
+/** Adds the name tables' remaining regions: those of migrations, and those of structures without a usable header,
+ *  unless they would damage a dictionary. */
 static void add_listed_remainder(struct rebuild *rebuild)
 {
     const struct name_tables *tables = rebuild->placement->input->tables;
@@ -162,7 +178,8 @@ static void add_listed_remainder(struct rebuild *rebuild)
         bool fits = part_is_migration_entry(entry);
         if (part_get_base_name(entry, rebuild->directory->segment_bytes, base_name)) {
             const struct region_entry *first = region_find(rebuild->directory, base_name);
-            fits = !hash_range_is_set(entry->range) && (first ? !hash_range_is_set(first->range) : strcmp(base_name, entry->info.name) == 0);
+            fits = !hash_range_is_set(entry->range) &&
+                   (first ? !hash_range_is_set(first->range) : strcmp(base_name, entry->info.name) == 0);
         }
         if (fits)
             (void)add_entry(rebuild, entry);
@@ -180,7 +197,8 @@ static enum mcomp_status add_spare_blocks(struct rebuild *rebuild, struct err *e
         if (!part || !part->has_outgrown)
             continue;
         uint64_t limit = region_node_area(directory, (uint32_t)(entry->info.address / directory->segment_bytes)).to;
-        for (const struct region_entry *next; (next = region_find_overlap(directory, entry_span(entry).to, limit, entry));)
+        for (const struct region_entry *next;
+             (next = region_find_overlap(directory, entry_span(entry).to, limit, entry));)
             limit = next->info.address;
         status = survivor_add_spare_blocks(rebuild->placement, part, limit, entry, err);
     }
@@ -189,14 +207,18 @@ static enum mcomp_status add_spare_blocks(struct rebuild *rebuild, struct err *e
 
 /* ---- gaps ---- */
 
-/** Finds the first byte in [from, to) that is not zero after the recovery, apart from the new directory's regions. Yields `to` if there is none. */
-static enum mcomp_status find_used(const struct placement *placement, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+/** Finds the first byte in [from, to) that is not zero after the recovery, apart from the new directory's regions.
+ *  Yields `to` if there is none. */
+static enum mcomp_status find_used(const struct placement *placement, uint64_t from, uint64_t to, uint64_t *at,
+                                   struct err *err)
 {
     const struct region_source *snapshot = &placement->input->snapshot;
     for (*at = from; *at < to;) {
         enum mcomp_status status = snapshot->find_used(snapshot->self, *at, to, at, err);
-        const struct region_entry *owner = status == MCOMP_OK && *at < to ? region_find_overlap(&placement->old, *at, *at + 1, NULL) : NULL;
-        if (!owner || owner->info.in_place || !(part_is_migration_entry(owner) || part_list_find_address(&placement->old_parts, owner->info.address)))
+        const struct region_entry *owner =
+            status == MCOMP_OK && *at < to ? region_find_overlap(&placement->old, *at, *at + 1, NULL) : NULL;
+        if (!owner || owner->info.in_place ||
+            !(part_is_migration_entry(owner) || part_list_find_address(&placement->old_parts, owner->info.address)))
             return status;
         *at = entry_span(owner).to;
     }
@@ -204,9 +226,10 @@ static enum mcomp_status find_used(const struct placement *placement, uint64_t f
     return MCOMP_OK;
 }
 
-/** Finds free memory on one node, or yields UINT64_MAX. Each user must have the same rights to it as to the region `like`, unless that is NULL. */
-static enum mcomp_status find_gap_on_node(const struct rebuild *rebuild, const struct region_spec *spec, const struct region_entry *like, uint64_t *address,
-                                          struct err *err)
+/** Finds free memory on one node, or yields UINT64_MAX. Each user must have the same rights to it as to the region
+ *  `like`, unless that is NULL. */
+static enum mcomp_status find_gap_on_node(const struct rebuild *rebuild, const struct region_spec *spec,
+                                          const struct region_entry *like, uint64_t *address, struct err *err)
 {
     const struct placement_rights *rights = rebuild->placement->input->rights;
     const struct region_span area = region_node_area(rebuild->directory, spec->node);
@@ -230,22 +253,26 @@ static enum mcomp_status find_gap_on_node(const struct rebuild *rebuild, const s
 }
 
 /** Like find_gap_on_node(), for the lowest lost node that has a gap. */
-static enum mcomp_status find_gap(const struct rebuild *rebuild, uint64_t bytes, const struct region_entry *like, uint64_t *address, struct err *err)
+static enum mcomp_status find_gap(const struct rebuild *rebuild, uint64_t bytes, const struct region_entry *like,
+                                  uint64_t *address, struct err *err)
 {
     const struct placement_input *input = rebuild->placement->input;
     enum mcomp_status status = MCOMP_OK;
     *address = UINT64_MAX;
     for (uint32_t node = 0; node < input->nodes && status == MCOMP_OK && *address == UINT64_MAX; node++)
         if (input->lost[node])
-            status = find_gap_on_node(rebuild, &(struct region_spec){bytes, REGION_PART_ALIGNMENT, node}, like, address, err);
+            status = find_gap_on_node(rebuild, &(struct region_spec){bytes, REGION_PART_ALIGNMENT, node}, like, address,
+                                      err);
     return status;
 }
 
-/** Adds the placeholder, if there is none and a region is on an added node. Errors: RESOURCE_EXHAUSTED; those of the snapshot. */
+/** Adds the placeholder, if there is none and a region is on an added node. Errors: RESOURCE_EXHAUSTED; those of the
+ *  snapshot. */
 static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *err)
 {
     const struct region_directory *directory = rebuild->directory;
-    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES, (uint32_t)(directory->grid_bytes / directory->segment_bytes) - 1};
+    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES,
+                                     (uint32_t)(directory->grid_bytes / directory->segment_bytes) - 1};
     struct region_entry entry = region_placeholder_entry(0);
     entry.info.created_ns = region_newest_creation_ns(directory);
     if (region_find_placeholder(directory) || !region_find_overlap(directory, directory->grid_bytes, UINT64_MAX, NULL))
@@ -253,17 +280,22 @@ static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *er
     enum mcomp_status status = find_gap_on_node(rebuild, &spec, NULL, &entry.info.address, err);
     if (status != MCOMP_OK || (entry.info.address != UINT64_MAX && add_entry(rebuild, &entry)))
         return status;
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the snapshot leaves no space for the region %s, which the regions on added nodes need: rewind all nodes",
-                   REGION_PLACEHOLDER_NAME);
+    return err_set(
+        err, MCOMP_RESOURCE_EXHAUSTED,
+        "the snapshot leaves no space for the region %s, which the regions on added nodes need: rewind all nodes",
+        REGION_PLACEHOLDER_NAME);
 }
 
 static void report_no_space(const struct rebuild *rebuild, const char *base_name)
 {
-    placement_report(rebuild->placement, "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot", base_name);
+    placement_report(rebuild->placement,
+                     "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot",
+                     base_name);
 }
 
 /** Adds a part in a gap: with the length of `entry` if possible, or else with `least_bytes`. */
-static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *base_name, struct region_entry entry, uint64_t least_bytes, struct err *err)
+static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *base_name, struct region_entry entry,
+                                         uint64_t least_bytes, struct err *err)
 {
     const struct region_entry like = entry;
     enum mcomp_status status = find_gap(rebuild, entry.info.bytes, &like, &entry.info.address, err);
@@ -280,8 +312,10 @@ static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *ba
 
 /* ---- missing keys ---- */
 
-/** Finds the first range within `keys`, from the hash *next on, that no entry of the dictionary covers. Advances *next. Returns false if there is none. */
-static bool next_missing_range(const struct rebuild *rebuild, const char *base_name, struct hash_range keys, uint64_t *next, struct hash_range *missing)
+/** Finds the first range within `keys`, from the hash *next on, that no entry of the dictionary covers. Advances *next.
+ *  Returns false if there is none. */
+static bool next_missing_range(const struct rebuild *rebuild, const char *base_name, struct hash_range keys,
+                               uint64_t *next, struct hash_range *missing)
 {
     const struct region_directory *directory = rebuild->directory;
     for (*next = *next > keys.first ? *next : keys.first; *next <= keys.last;) {
@@ -305,12 +339,15 @@ static bool next_missing_range(const struct rebuild *rebuild, const char *base_n
     return false;
 }
 
-/** Finds the next entry that the snapshot's part needs for keys that are missing. `next` is a cursor that starts at 0. Returns false if there is none. */
-static bool next_missing_entry(const struct rebuild *rebuild, const struct part *old, uint64_t *next, struct region_entry *entry)
+/** Finds the next entry that the snapshot's part needs for keys that are missing. `next` is a cursor that starts at 0.
+ *  Returns false if there is none. */
+static bool next_missing_entry(const struct rebuild *rebuild, const struct part *old, uint64_t *next,
+                               struct region_entry *entry)
 {
     const struct part *survivor = part_list_find_structure(&rebuild->survivors, old->base_name);
     *entry = old->entry;
-    if (survivor && survivor->dict.seed != old->dict.seed) /* The structure was dropped, and another one has its name. */
+    /* The structure was dropped, and another one has its name. */
+    if (survivor && survivor->dict.seed != old->dict.seed)
         return false;
     if (!hash_range_is_set(old->dict.range) && !has_ranged_survivor(rebuild, old->base_name))
         return (*next)++ == 0 && !region_find(rebuild->directory, entry->info.name);
@@ -332,7 +369,8 @@ static void add_parts_in_place(struct rebuild *rebuild, enum selection selection
     for (size_t i = 0; i < parts->count; i++) {
         struct region_entry entry;
         uint64_t next = 0;
-        if (is_selected(rebuild, parts->items[i].base_name, selection) && placement_is_lost(rebuild->placement, parts->items[i].entry.info.address) &&
+        if (is_selected(rebuild, parts->items[i].base_name, selection) &&
+            placement_is_lost(rebuild->placement, parts->items[i].entry.info.address) &&
             next_missing_entry(rebuild, &parts->items[i], &next, &entry))
             (void)add_part(rebuild, parts->items[i].base_name, entry);
     }
@@ -352,32 +390,38 @@ static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, enum selecti
     return status;
 }
 
-/** Adds empty regions for the keys of split dictionaries that the snapshot does not have either. Clients initialize them. */
+/** Adds empty regions for the keys of split dictionaries that the snapshot does not have either. Clients initialize
+ *  them. */
 static enum mcomp_status add_empty_parts(struct rebuild *rebuild, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0, count = rebuild->directory->count; i < count; i++) {
         struct region_entry entry = rebuild->directory->entries[i];
-        if (!hash_range_is_set(entry.range) || !part_get_base_name(&entry, rebuild->directory->segment_bytes, base_name))
+        if (!hash_range_is_set(entry.range) ||
+            !part_get_base_name(&entry, rebuild->directory->segment_bytes, base_name))
             continue;
         entry.info.id = 0;
         entry.info.bytes = EMPTY_PART_BYTES;
-        for (uint64_t next = 0; status == MCOMP_OK && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &entry.range);)
+        for (uint64_t next = 0;
+             status == MCOMP_OK && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &entry.range);)
             status = add_part_in_gap(rebuild, base_name, entry, EMPTY_PART_BYTES_MIN, err);
     }
     return status;
 }
 
 /** Finds a selected dictionary whose ranges have a hole. Returns false if there is none. */
-static bool find_incomplete(const struct rebuild *rebuild, enum selection selection, char base_name[MCOMP_REGION_NAME_BYTES])
+static bool find_incomplete(const struct rebuild *rebuild, enum selection selection,
+                            char base_name[MCOMP_REGION_NAME_BYTES])
 {
     for (size_t i = 0; i < rebuild->directory->count; i++) {
         const struct region_entry *entry = &rebuild->directory->entries[i];
         struct hash_range missing;
         uint64_t next = 0;
-        if (hash_range_is_set(entry->range) && part_get_base_name(entry, rebuild->directory->segment_bytes, base_name) &&
-            is_selected(rebuild, base_name, selection) && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &missing))
+        if (hash_range_is_set(entry->range) &&
+            part_get_base_name(entry, rebuild->directory->segment_bytes, base_name) &&
+            is_selected(rebuild, base_name, selection) &&
+            next_missing_range(rebuild, base_name, ALL_KEYS, &next, &missing))
             return true;
     }
     return false;
@@ -454,15 +498,16 @@ static bool is_slot_taken(const struct region_directory *directory, uint32_t slo
 }
 
 /** Gives the entry the slot of `earlier`, which may be NULL, unless it has one, or that slot or its id is taken. */
-static void keep_slot(const struct region_directory *directory, struct region_entry *entry, const struct region_entry *earlier)
+static void keep_slot(const struct region_directory *directory, struct region_entry *entry,
+                      const struct region_entry *earlier)
 {
-    if (earlier && entry->slot == NO_SLOT && earlier->slot < directory->header.slots && !is_slot_taken(directory, earlier->slot) &&
-        !is_id_taken(directory, entry))
+    if (earlier && entry->slot == NO_SLOT && earlier->slot < directory->header.slots &&
+        !is_slot_taken(directory, earlier->slot) && !is_id_taken(directory, entry))
         entry->slot = earlier->slot;
 }
 
-/** Gives each entry a unique id and slot, and the placeholder's address. Regions of the name tables and of the snapshot keep theirs, so that clients' handles
- *  stay valid. */
+/** Gives each entry a unique id and slot, and the placeholder's address. Regions of the name tables and of the snapshot
+ *  keep theirs, so that clients' handles stay valid. */
 static void number_entries(const struct placement *placement, struct region_directory *directory)
 {
     const struct name_tables *tables = placement->input->tables;
@@ -471,7 +516,8 @@ static void number_entries(const struct placement *placement, struct region_dire
         directory->entries[i].slot = NO_SLOT;
     for (size_t i = 0; tables && i < directory->count; i++) {
         struct region_entry *entry = &directory->entries[i];
-        const struct region_entry *listed = name_tables_find_overlap(tables, entry->info.address, entry->info.address + 1);
+        const struct region_entry *listed =
+            name_tables_find_overlap(tables, entry->info.address, entry->info.address + 1);
         keep_slot(directory, entry, entry_is_same_region(listed, entry) && entry->info.id < ID_MAX ? listed : NULL);
     }
     for (size_t i = 0; i < directory->count; i++) {
@@ -507,8 +553,10 @@ static void report_missing_tables(const struct placement *placement)
         count++;
     }
     if (count)
-        placement_report(placement, "node%s %s%s could not report %s regions: any that are not suspect now have lost their names, but not their data",
-                         count > 1 ? "s" : "", list, count > LISTED_NODES_MAX ? " and more" : "", count > 1 ? "their" : "its");
+        placement_report(
+            placement,
+            "node%s %s%s could not report %s regions: any that are not suspect now have lost their names, but not their data",
+            count > 1 ? "s" : "", list, count > LISTED_NODES_MAX ? " and more" : "", count > 1 ? "their" : "its");
 }
 
 static void report_suspects(const struct placement *placement, const struct region_directory *directory)
@@ -517,11 +565,15 @@ static void report_suspects(const struct placement *placement, const struct regi
     for (size_t i = 0; i < directory->count; i++)
         count += directory->entries[i].is_suspect && directory->entries[i].state == REGION_IN_USE;
     if (count)
-        placement_report(placement, "%zu region%s suspect, and closed to users with names: see 'mcomp region list', then run 'mcomp region trust NAME' or "
-                         "'mcomp region drop NAME'", count, count == 1 ? " is" : "s are");
+        placement_report(
+            placement,
+            "%zu region%s suspect, and closed to users with names: see 'mcomp region list', then run 'mcomp region trust NAME' or "
+            "'mcomp region drop NAME'",
+            count, count == 1 ? " is" : "s are");
 }
 
-static enum mcomp_status add_to_overlay(const struct region_directory *old, struct region_directory *directory, struct overlay *overlay, struct err *err)
+static enum mcomp_status add_to_overlay(const struct region_directory *old, struct region_directory *directory,
+                                        struct overlay *overlay, struct err *err)
 {
     uint64_t start = region_directory_start(directory), length = directory->grid_bytes - start;
     uint8_t *before = region_directory_encode(old), *after = region_directory_encode(directory);
@@ -536,7 +588,8 @@ static enum mcomp_status add_to_overlay(const struct region_directory *old, stru
     return has_memory ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
 }
 
-enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory, struct overlay *overlay, struct err *err)
+enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory,
+                                    struct overlay *overlay, struct err *err)
 {
     struct rebuild rebuild = {.placement = placement, .directory = directory};
     char base_name[MCOMP_REGION_NAME_BYTES];
@@ -555,7 +608,8 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
         status = add_all_entries(&rebuild, WITH_SURVIVOR, err);
     }
     if (status == MCOMP_OK && find_incomplete(&rebuild, WITH_SURVIVOR, base_name))
-        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the snapshot leaves no space on the lost nodes for the missing parts of %s: rewind all nodes",
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                         "the snapshot leaves no space on the lost nodes for the missing parts of %s: rewind all nodes",
                          base_name);
     free(rebuild.survivors.items);
     if (status != MCOMP_OK)

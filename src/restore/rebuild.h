@@ -5,9 +5,11 @@
 
 #include "restore/parts.h"
 
-/** Builds a directory that names the parts on the surviving nodes, and has a region on a lost node for all keys that are in none of them. If it differs from
- *  the snapshot's, adds it to `overlay`. Owns: the caller calls region_directory_free(), even on failure.
+/** Builds a directory that names the parts on the surviving nodes, and has a region on a lost node for all keys that
+ *  are in none of them. If it differs from the snapshot's, adds it to `overlay`. Owns: the caller calls
+ *  region_directory_free(), even on failure.
  *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
-MUST_CHECK enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory, struct overlay *overlay, struct err *err);
+MUST_CHECK enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory,
+                                               struct overlay *overlay, struct err *err);
 
 #endif

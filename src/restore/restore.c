@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A single thread reads a window of the file, queues its pages, and reads a window for the next node while they are in flight. A slot holds a window's pages
- * until the node has stored them. Each node has a few slots in flight.
+/* A single thread reads a window of the file, queues its pages, and reads a window for the next node while they are in
+ * flight. A slot holds a window's pages until the node has stored them. Each node has a few slots in flight.
  *
- * A node is complete only if one server process has stored all of its pages. If the server restarts or fails over before that, the node's transfer starts
- * over. */
+ * A node is complete only if one server process has stored all of its pages. If the server restarts or fails over
+ * before that, the node's transfer starts over. */
 #include "restore/restore.h"
 
 #include <errno.h>
@@ -18,11 +18,12 @@
 #include "restore/image.h"
 #include "restore/live_grid.h"
 
-#define SLOTS_PER_NODE 6u          /* snapshot windows in flight per node; enough to overlap reading, sending and storing */
-#define SLOTS_MAX 96u             /* limit on the windows in flight to all nodes, which take 24 MiB */
+#define SLOTS_PER_NODE 6u /* snapshot windows in flight per node; enough to overlap reading, sending and storing */
+#define SLOTS_MAX 96u     /* limit on the windows in flight to all nodes, which take 24 MiB */
 #define ZEROS_MAX (UINT64_C(16) << 20) /* zero bytes per message */
-#define ATTEMPTS_MAX 32u            /* maximum transfer attempts per node */
-#define KEEPALIVE_NS UINT64_C(10000000000) /* keepalive interval; a node treats the restore as abandoned after 60 s of silence */
+#define ATTEMPTS_MAX 32u               /* maximum transfer attempts per node */
+/* keepalive interval; a node treats the restore as abandoned after 60 s of silence */
+#define KEEPALIVE_NS UINT64_C(10000000000)
 
 /** A buffer for one window (chunk) of the snapshot while it is in flight to a node. */
 struct window_slot {
@@ -30,12 +31,12 @@ struct window_slot {
     uint32_t node;
     uint32_t pending; /* outstanding requests; 0 if the slot is free */
     uint64_t bytes;
-    uint8_t *buffer;    /* owned, SNAPSHOT_ROOM_BYTES */
+    uint8_t *buffer; /* owned, SNAPSHOT_ROOM_BYTES */
 };
 
 enum transfer_phase {
     TRANSFER_SENDING,
-    TRANSFER_STALE,   /* the server process changed; restart once nothing is in flight */
+    TRANSFER_STALE,      /* the server process changed; restart once nothing is in flight */
     TRANSFER_RESTARTING, /* a new RestoreBegin is in flight */
     TRANSFER_COMPLETE
 };
@@ -46,20 +47,20 @@ struct node_transfer {
     enum transfer_phase phase;
     uint64_t begin, next_address, end; /* the node's address range, and the next address to read */
     uint64_t done;                     /* bytes acknowledged */
-    uint64_t previous_id;      /* id of the node's previous restore */
-    uint64_t last_reply_ns;       /* monotonic time of the last response */
-    uint32_t in_flight;      /* slots and control requests in flight */
+    uint64_t previous_id;              /* id of the node's previous restore */
+    uint64_t last_reply_ns;            /* monotonic time of the last response */
+    uint32_t in_flight;                /* slots and control requests in flight */
     uint32_t attempts;
 };
 
 struct restore {
     const struct restore_plan *plan;
     struct restore_result *result;
-    struct mcomp_queue *queue;   /* owned */
+    struct mcomp_queue *queue; /* owned */
     struct image image;
     uint64_t id;
     uint32_t nodes, timeout_ms;
-    uint32_t waiting;            /* outstanding control requests */
+    uint32_t waiting; /* outstanding control requests */
     uint32_t ok_replies;
     bool failed;                 /* the error is in result->error */
     struct node_transfer *lanes; /* owned */
@@ -97,7 +98,8 @@ static void fail_with_completion(struct restore *restore, const struct mcomp_com
 static bool process_events(struct restore *restore)
 {
     const struct restore_plan *plan = restore->plan;
-    struct pollfd fds[] = {{.fd = mcomp_queue_fd(restore->queue), .events = POLLIN}, {.fd = plan->stop_fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = mcomp_queue_fd(restore->queue), .events = POLLIN},
+                           {.fd = plan->stop_fd, .events = POLLIN}};
     struct err err;
     mcomp_queue_flush(restore->queue);
     if (poll(fds, sizeof fds / sizeof *fds, -1) < 0 && errno != EINTR)
@@ -132,9 +134,10 @@ static void on_control_reply(void *arg, const struct mcomp_completion *completio
         fail_with_completion(restore, completion);
 }
 
-/** Calls `submit_request` for each selected node in [first, end) and waits for all responses. Its callback must decrement restore->waiting. */
-static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end, enum mcomp_status (*submit_request)(struct node_transfer *transfer,
-                                                                                                                  struct mcomp_error *error))
+/** Calls `submit_request` for each selected node in [first, end) and waits for all responses. Its callback must
+ *  decrement restore->waiting. */
+static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end,
+                       enum mcomp_status (*submit_request)(struct node_transfer *transfer, struct mcomp_error *error))
 {
     struct mcomp_error error;
     restore->ok_replies = 0;
@@ -153,7 +156,8 @@ static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end, en
 
 /* ---- control requests ---- */
 
-static enum mcomp_status submit_begin(struct node_transfer *transfer, mcomp_callback callback, struct mcomp_error *error)
+static enum mcomp_status submit_begin(struct node_transfer *transfer, mcomp_callback callback,
+                                      struct mcomp_error *error)
 {
     const struct restore *restore = transfer->restore;
     struct snapshot_reader *reader = restore->plan->reader;
@@ -162,8 +166,8 @@ static enum mcomp_status submit_begin(struct node_transfer *transfer, mcomp_call
         params.file = snapshot_reader_identity(reader);
         params.round = snapshot_reader_header(reader)->round;
     }
-    return mcomp_queue_restore_nodes(restore->queue, node_of(transfer), &params, restore->nodes, restore->plan->lost, restore->timeout_ms, callback, transfer,
-                                     error);
+    return mcomp_queue_restore_nodes(restore->queue, node_of(transfer), &params, restore->nodes, restore->plan->lost,
+                                     restore->timeout_ms, callback, transfer, error);
 }
 
 static enum mcomp_status send_begin(struct node_transfer *transfer, struct mcomp_error *error)
@@ -187,14 +191,15 @@ static void on_complete_reply(void *arg, const struct mcomp_completion *completi
 static enum mcomp_status send_complete(struct node_transfer *transfer, struct mcomp_error *error)
 {
     const struct restore *restore = transfer->restore;
-    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_complete_reply, transfer,
-                                   error);
+    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE,
+                                   restore->timeout_ms, on_complete_reply, transfer, error);
 }
 
 static enum mcomp_status send_start_serving(struct node_transfer *transfer, struct mcomp_error *error)
 {
     const struct restore *restore = transfer->restore;
-    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_SERVE, restore->timeout_ms, on_control_reply, transfer, error);
+    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_SERVE,
+                                   restore->timeout_ms, on_control_reply, transfer, error);
 }
 
 /* ---- server restarts and failover ---- */
@@ -242,9 +247,13 @@ static void restart_transfer(struct node_transfer *transfer)
     bool is_ours = status.restore_id == restore->id && status.restore_state != MCOMP_RESTORE_STATE_NONE;
     bool lost = status.restore_id == 0 && status.restore_state == MCOMP_RESTORE_STATE_LOST;
     if (!is_ours && !lost && status.restore_id != transfer->previous_id)
-        fail_with_err(restore, (err_set(&err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has been restored from another snapshot meanwhile", node), &err));
+        fail_with_err(restore, (err_set(&err, MCOMP_FAILED_PRECONDITION,
+                                        "node %" PRIu32 " has been restored from another snapshot meanwhile", node),
+                                &err));
     else if (transfer->attempts == ATTEMPTS_MAX)
-        fail_with_err(restore, (err_set(&err, MCOMP_UNAVAILABLE, "the server of node %" PRIu32 " was restarted again and again", node), &err));
+        fail_with_err(restore, (err_set(&err, MCOMP_UNAVAILABLE,
+                                        "the server of node %" PRIu32 " was restarted again and again", node),
+                                &err));
     if (restore->failed)
         return;
     transfer->phase = TRANSFER_RESTARTING;
@@ -275,9 +284,12 @@ static void send_keepalive_if_due(struct node_transfer *transfer)
     if (transfer->in_flight > 0 || clock_mono_ns() < transfer->last_reply_ns + KEEPALIVE_NS)
         return;
     transfer->in_flight++;
-    enum mcomp_status status = transfer->phase == TRANSFER_COMPLETE
-        ? mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_keepalive, transfer, &error)
-        : mcomp_queue_restore_data(restore->queue, restore->id, transfer->begin, NULL, 0, 0, restore->timeout_ms, on_keepalive, transfer, &error);
+    enum mcomp_status status =
+        transfer->phase == TRANSFER_COMPLETE
+            ? mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE,
+                                      restore->timeout_ms, on_keepalive, transfer, &error)
+            : mcomp_queue_restore_data(restore->queue, restore->id, transfer->begin, NULL, 0, 0, restore->timeout_ms,
+                                       on_keepalive, transfer, &error);
     if (status == MCOMP_OK)
         return;
     transfer->in_flight--;
@@ -303,20 +315,24 @@ static void on_data_reply(void *arg, const struct mcomp_completion *completion)
     restore->free_slots++;
 }
 
-static void submit(struct restore *restore, struct window_slot *slot, uint64_t address, const uint8_t *data, uint64_t bytes, uint64_t zeros)
+static void submit(struct restore *restore, struct window_slot *slot, uint64_t address, const uint8_t *data,
+                   uint64_t bytes, uint64_t zeros)
 {
     struct mcomp_error error;
     slot->pending++;
     restore->result->stored_bytes += bytes;
     restore->result->zeroed_bytes += zeros;
-    if (mcomp_queue_restore_data(restore->queue, restore->id, address, data, bytes, zeros, restore->timeout_ms, on_data_reply, slot, &error) == MCOMP_OK)
+    if (mcomp_queue_restore_data(restore->queue, restore->id, address, data, bytes, zeros, restore->timeout_ms,
+                                 on_data_reply, slot, &error) == MCOMP_OK)
         return;
     slot->pending--;
     fail(restore, &error);
 }
 
-/** Sends pages [from, end) of a window, one request per run of stored pages and the zeros after it. `data` holds all stored pages of the window. */
-static void submit_pages(struct restore *restore, struct window_slot *slot, uint64_t window, uint32_t from, uint32_t end, uint64_t pages, const uint8_t *data)
+/** Sends pages [from, end) of a window, one request per run of stored pages and the zeros after it. `data` holds all
+ *  stored pages of the window. */
+static void submit_pages(struct restore *restore, struct window_slot *slot, uint64_t window, uint32_t from,
+                         uint32_t end, uint64_t pages, const uint8_t *data)
 {
     data += (size_t)__builtin_popcountll(pages & ((UINT64_C(1) << from) - 1)) * SNAPSHOT_PAGE_BYTES;
     for (uint32_t page = from; page < end && !restore->failed;) {
@@ -326,8 +342,8 @@ static void submit_pages(struct restore *restore, struct window_slot *slot, uint
         stored = page - begin;
         while (page < end && !(pages >> page & 1))
             page++;
-        submit(restore, slot, window + (uint64_t)begin * SNAPSHOT_PAGE_BYTES, data, (uint64_t)stored * SNAPSHOT_PAGE_BYTES,
-               (uint64_t)(page - begin - stored) * SNAPSHOT_PAGE_BYTES);
+        submit(restore, slot, window + (uint64_t)begin * SNAPSHOT_PAGE_BYTES, data,
+               (uint64_t)stored * SNAPSHOT_PAGE_BYTES, (uint64_t)(page - begin - stored) * SNAPSHOT_PAGE_BYTES);
         data += (size_t)stored * SNAPSHOT_PAGE_BYTES;
     }
 }
@@ -345,8 +361,10 @@ static uint64_t min_u64(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/** Sends one window of the file, or zeros up to the next window, stopping at *end. Sets *end to the address after the sent range. */
-static enum mcomp_status send_window(struct restore *restore, const struct node_transfer *transfer, struct window_slot *slot, uint64_t *end, struct err *err)
+/** Sends one window of the file, or zeros up to the next window, stopping at *end. Sets *end to the address after the
+ *  sent range. */
+static enum mcomp_status send_window(struct restore *restore, const struct node_transfer *transfer,
+                                     struct window_slot *slot, uint64_t *end, struct err *err)
 {
     struct snapshot_reader *reader = restore->plan->reader;
     uint64_t window = UINT64_MAX, pages = 0;
@@ -380,7 +398,8 @@ static void submit_buffer(struct restore *restore, struct window_slot *slot, uin
 /** Sends the next range of a node's data. */
 static void send_next(struct restore *restore, struct node_transfer *transfer, struct window_slot *slot)
 {
-    uint64_t end = transfer->end, changed_end, changed = image_next_changed_range(&restore->image, transfer->next_address, &changed_end);
+    uint64_t end = transfer->end, changed_end,
+             changed = image_next_changed_range(&restore->image, transfer->next_address, &changed_end);
     enum mcomp_status status;
     struct err err;
     if (changed == transfer->next_address) {
@@ -405,10 +424,12 @@ static bool prepare_to_send(struct node_transfer *transfer)
 {
     if (transfer->phase == TRANSFER_STALE && transfer->in_flight == 0)
         restart_transfer(transfer);
-    if (transfer->phase == TRANSFER_COMPLETE || (transfer->phase == TRANSFER_SENDING && transfer->next_address == transfer->end &&
-                                                 transfer->begin < transfer->end))
+    if (transfer->phase == TRANSFER_COMPLETE ||
+        (transfer->phase == TRANSFER_SENDING && transfer->next_address == transfer->end &&
+         transfer->begin < transfer->end))
         send_keepalive_if_due(transfer);
-    return transfer->phase == TRANSFER_SENDING && transfer->next_address < transfer->end && transfer->in_flight < SLOTS_PER_NODE;
+    return transfer->phase == TRANSFER_SENDING && transfer->next_address < transfer->end &&
+           transfer->in_flight < SLOTS_PER_NODE;
 }
 
 /** Fills the free slots, serving the nodes round-robin. Returns false once all data has been read. */
@@ -434,7 +455,8 @@ static bool fill_slots(struct restore *restore)
     }
     for (uint32_t node = 0; node < restore->nodes; node++)
         any |= restore->lanes[node].phase != TRANSFER_COMPLETE &&
-               (restore->lanes[node].phase != TRANSFER_SENDING || restore->lanes[node].next_address < restore->lanes[node].end);
+               (restore->lanes[node].phase != TRANSFER_SENDING ||
+                restore->lanes[node].next_address < restore->lanes[node].end);
     return any;
 }
 
@@ -471,11 +493,14 @@ static enum mcomp_status open_transfers(struct restore *restore, struct err *err
         ok = restore->slots[i].buffer != NULL;
     }
     for (uint32_t i = 0; ok && i < restore->nodes; i++)
-        restore->lanes[i] = (struct node_transfer){.restore = restore, .begin = i * k, .next_address = i * k, .end = is_selected(restore, i) ? (i + 1) * k :
-                                                   i * k};
+        restore->lanes[i] = (struct node_transfer){.restore = restore,
+                                                   .begin = i * k,
+                                                   .next_address = i * k,
+                                                   .end = is_selected(restore, i) ? (i + 1) * k : i * k};
     while (ok && restore->id == 0)
         ok = getrandom(&restore->id, sizeof restore->id, 0) == (ssize_t)sizeof restore->id;
-    return ok ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory, or no random number, for the restore");
+    return ok ? MCOMP_OK
+              : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory, or no random number, for the restore");
 }
 
 static void open_resources(struct restore *restore)
@@ -521,7 +546,8 @@ static bool confirm_change(struct restore *restore)
     return !restore->failed;
 }
 
-/** Adjusts the image to where the structures are now. The restore must have begun, so that the other nodes can resolve a cutover that is in doubt. */
+/** Adjusts the image to where the structures are now. The restore must have begun, so that the other nodes can resolve
+ *  a cutover that is in doubt. */
 static bool adjust_placement(struct restore *restore)
 {
     struct err err;
@@ -532,15 +558,16 @@ static bool adjust_placement(struct restore *restore)
     return !restore->failed;
 }
 
-/** Transfers data until all nodes are complete. The first node is contacted alone, so that the loser of two concurrent restores is refused there before it
- *  closes any other node. */
+/** Transfers data until all nodes are complete. The first node is contacted alone, so that the loser of two concurrent
+ *  restores is refused there before it closes any other node. */
 static bool transfer_all(struct restore *restore)
 {
     uint32_t first = 0;
     while (first + 1 < restore->nodes && !is_selected(restore, first))
         first++;
-    if (!save_previous_ids(restore) || !call_nodes(restore, 0, first + 1, send_begin) || !call_nodes(restore, first + 1, restore->nodes, send_begin) ||
-        !confirm_change(restore) || !adjust_placement(restore))
+    if (!save_previous_ids(restore) || !call_nodes(restore, 0, first + 1, send_begin) ||
+        !call_nodes(restore, first + 1, restore->nodes, send_begin) || !confirm_change(restore) ||
+        !adjust_placement(restore))
         return false;
     restore->result->effect = RESTORE_PARTIAL;
     do {
@@ -592,7 +619,8 @@ enum mcomp_status restore_verify(const struct restore_plan *plan, struct err *er
     return status;
 }
 
-enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mode *mode, uint64_t *id, struct mcomp_error *error)
+enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mode *mode, uint64_t *id,
+                                struct mcomp_error *error)
 {
     struct mcomp_node_status node;
     uint64_t identity = snapshot_reader_identity(plan->reader);
@@ -603,12 +631,14 @@ enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mo
         enum mcomp_status status = mcomp_node_status(plan->grid, i, &node, plan->timeout_ms, error);
         if (status != MCOMP_OK)
             return status;
-        bool is_complete = node.restore_state == MCOMP_RESTORE_STATE_COMPLETE || node.restore_state == MCOMP_RESTORE_STATE_NONE;
+        bool is_complete =
+            node.restore_state == MCOMP_RESTORE_STATE_COMPLETE || node.restore_state == MCOMP_RESTORE_STATE_NONE;
         *id = i == 0 ? node.restore_id : *id;
         same = same && is_complete && node.restore_id != 0 && node.restore_id == *id && node.restore_file == identity;
         complete += node.restore_state == MCOMP_RESTORE_STATE_COMPLETE;
     }
-    /* Nodes are told to serve only after all have the data. So if each node is either complete or serving, the transfer has finished on all of them. */
+    /* Nodes are told to serve only after all have the data. So if each node is either complete or serving, the transfer
+     * has finished on all of them. */
     *mode = same && complete > 0 ? RESTORE_FINISH : RESTORE_FULL;
     return MCOMP_OK;
 }

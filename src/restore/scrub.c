@@ -20,25 +20,31 @@ static void zero_lost(const struct placement *placement, uint64_t from, uint64_t
     }
 }
 
-/** Returns how many bytes at the start of the snapshot's region `old` are still its own in the current region `now`. Either may be NULL. */
-static uint64_t count_kept_bytes(const struct placement *placement, const struct region_entry *old, const struct region_entry *now, const bool *stays)
+/** Returns how many bytes at the start of the snapshot's region `old` are still its own in the current region `now`.
+ *  Either may be NULL. */
+static uint64_t count_kept_bytes(const struct placement *placement, const struct region_entry *old,
+                                 const struct region_entry *now, const bool *stays)
 {
-    if (!old || !now || old->info.address != now->info.address || old->state != REGION_IN_USE || now->state != REGION_IN_USE)
+    if (!old || !now || old->info.address != now->info.address || old->state != REGION_IN_USE ||
+        now->state != REGION_IN_USE)
         return 0;
     const struct part *part = part_list_find_address(&placement->old_parts, old->info.address);
     /* The name counts too, because it determines the rights, and clients choose the other fields. */
     bool is_same = entry_is_same_region(old, now) && strcmp(old->info.name, now->info.name) == 0;
-    return is_same || (part && stays[part - placement->old_parts.items]) ? min_u64(old->info.bytes, now->info.bytes) : 0;
+    return is_same || (part && stays[part - placement->old_parts.items]) ? min_u64(old->info.bytes, now->info.bytes)
+                                                                         : 0;
 }
 
-static const struct region_entry *find_at_same_address(const struct region_directory *directory, const struct region_entry *entry)
+static const struct region_entry *find_at_same_address(const struct region_directory *directory,
+                                                       const struct region_entry *entry)
 {
     return region_find_overlap(directory, entry->info.address, entry->info.address + 1, NULL);
 }
 
-/** Handles a snapshot's region that was created over existing data. A drop preserves that data, so it is zeroed only where another name has it now. */
-static void scrub_in_place_region(const struct placement *placement, const struct region_directory *current, const struct region_entry *old,
-                                  struct overlay *overlay)
+/** Handles a snapshot's region that was created over existing data. A drop preserves that data, so it is zeroed only
+ *  where another name has it now. */
+static void scrub_in_place_region(const struct placement *placement, const struct region_directory *current,
+                                  const struct region_entry *old, struct overlay *overlay)
 {
     for (size_t i = 0; i < current->count; i++) {
         const struct region_span left = entry_span(old), right = entry_span(&current->entries[i]);
@@ -47,7 +53,8 @@ static void scrub_in_place_region(const struct placement *placement, const struc
     }
 }
 
-void scrub_reassigned_memory(const struct placement *placement, const struct region_directory *current, const bool *stays, struct overlay *overlay)
+void scrub_reassigned_memory(const struct placement *placement, const struct region_directory *current,
+                             const bool *stays, struct overlay *overlay)
 {
     for (size_t i = 0; i < placement->old.count; i++) {
         const struct region_entry *old = &placement->old.entries[i];

@@ -19,8 +19,9 @@ static bool may_claim(const struct placement *placement, const struct part *part
     return !rights || rights->writers_may_write(first_page, span);
 }
 
-/** Returns true if the name in the part's entry copy can be trusted. Users can forge a copy in their own memory, so each user who may write it must also be
- *  allowed to write the snapshot's region of that name or, for a new name, the directory. */
+/** Returns true if the name in the part's entry copy can be trusted. Users can forge a copy in their own memory, so
+ *  each user who may write it must also be allowed to write the snapshot's region of that name or, for a new name, the
+ *  directory. */
 static bool may_claim_name(const struct placement *placement, const struct part *part)
 {
     const struct region_entry *named = region_find(&placement->old, part->base_name);
@@ -35,15 +36,20 @@ static bool adopt_old_entry(const struct placement *placement, const struct regi
 {
     const struct part *old_part = part_list_find_address(&placement->old_parts, old->info.address);
     part->entry = *old;
-    return (!old_part || old_part->dict.seed == part->dict.seed) && part_get_base_name(old, placement->old.segment_bytes, part->base_name);
+    return (!old_part || old_part->dict.seed == part->dict.seed) &&
+           part_get_base_name(old, placement->old.segment_bytes, part->base_name);
 }
 
-/** Sets *is_orphan if the snapshot already has this part at this address without a name, as after the directory's node was started empty. */
-static enum mcomp_status detect_orphan(const struct placement *placement, const struct part *part, bool *is_orphan, struct err *err)
+/** Sets *is_orphan if the snapshot already has this part at this address without a name, as after the directory's node
+ *  was started empty. */
+static enum mcomp_status detect_orphan(const struct placement *placement, const struct part *part, bool *is_orphan,
+                                       struct err *err)
 {
     struct part earlier;
-    enum mcomp_status status = part_read(&placement->input->snapshot, &placement->old, part->entry.info.address, &earlier, is_orphan, err);
-    *is_orphan = *is_orphan && earlier.dict.seed == part->dict.seed && !part_list_find_address(&placement->old_parts, part->entry.info.address);
+    enum mcomp_status status =
+        part_read(&placement->input->snapshot, &placement->old, part->entry.info.address, &earlier, is_orphan, err);
+    *is_orphan = *is_orphan && earlier.dict.seed == part->dict.seed &&
+                 !part_list_find_address(&placement->old_parts, part->entry.info.address);
     return status;
 }
 
@@ -51,11 +57,14 @@ static enum mcomp_status detect_orphan(const struct placement *placement, const 
 static bool check_copy(const struct placement *placement, const struct part *part)
 {
     const struct part *old = part_list_find_structure(&placement->old_parts, part->base_name);
-    /* A user with names may have written any copy. Although its entry becomes suspect, it must not displace the snapshot's data of that name. */
+    /* A user with names may have written any copy. Although its entry becomes suspect, it must not displace the
+     * snapshot's data of that name. */
     bool displaces = placement->input->tables && old && old->dict.seed != part->dict.seed;
     if (!displaces && may_claim_name(placement, part) && may_claim(placement, part, entry_span(&part->entry)))
         return true;
-    placement_report(placement, "the memory at 0x%" PRIx64 " claims to be %s, which is ignored, because a user without rights to that may have written it",
+    placement_report(placement,
+                     "the memory at 0x%" PRIx64
+                     " claims to be %s, which is ignored, because a user without rights to that may have written it",
                      part->entry.info.address, part->entry.info.name);
     return false;
 }
@@ -67,25 +76,30 @@ static void cover_used_blocks(const struct placement *placement, const struct re
     uint64_t node = info->address / placement->old.segment_bytes, end = info->address + part_used_bytes(part);
     if (old && old->info.id == info->id && old->info.bytes > info->bytes)
         info->bytes = old->info.bytes;
-    bool is_below_directory = end <= region_directory_start(&placement->old) || node * placement->old.segment_bytes >= placement->old.grid_bytes;
-    part->has_outgrown = end > info->address + info->bytes && is_below_directory && may_claim(placement, part, (struct region_span){info->address, end});
+    bool is_below_directory = end <= region_directory_start(&placement->old) ||
+                              node * placement->old.segment_bytes >= placement->old.grid_bytes;
+    part->has_outgrown = end > info->address + info->bytes && is_below_directory &&
+                         may_claim(placement, part, (struct region_span){info->address, end});
     if (part->has_outgrown)
         info->bytes = end - info->address;
 }
 
-/** Appends the part with the hash range of its header, since a part gets a range without a new copy when a sibling is split. */
+/** Appends the part with the hash range of its header, since a part gets a range without a new copy when a sibling is
+ *  split. */
 static enum mcomp_status append_candidate(struct part *part, struct part_list *candidates, struct err *err)
 {
     part->entry.range = part->dict.range;
     /* Parts with a range are renamed, so a forged range in a queue or log would yield another structure's name. */
-    if (hash_range_is_set(part->entry.range) && strncmp(part->base_name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) != 0)
+    if (hash_range_is_set(part->entry.range) &&
+        strncmp(part->base_name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) != 0)
         return MCOMP_OK;
     return part_list_add(candidates, part, err);
 }
 
-/** Adds the part at this address, if there is one and its name is known. `old` is the snapshot's entry for the address, or NULL. */
-static enum mcomp_status add_candidate(const struct placement *placement, uint64_t address, const struct region_entry *old, struct part_list *candidates,
-                                       struct err *err)
+/** Adds the part at this address, if there is one and its name is known. `old` is the snapshot's entry for the address,
+ *  or NULL. */
+static enum mcomp_status add_candidate(const struct placement *placement, uint64_t address,
+                                       const struct region_entry *old, struct part_list *candidates, struct err *err)
 {
     struct part part;
     bool found, is_orphan = false;
@@ -103,32 +117,38 @@ static enum mcomp_status add_candidate(const struct placement *placement, uint64
     return append_candidate(&part, candidates, err);
 }
 
-/** Adds the part in a region that a name table lists. What only the memory claims makes the entry suspect. That can be true, because a table is up to a second
- *  behind the directory: the region may have grown, or a migration into it may have completed. */
-static enum mcomp_status add_listed_candidate(const struct placement *placement, const struct region_entry *listed, struct part_list *candidates,
-                                              struct err *err)
+/** Adds the part in a region that a name table lists. What only the memory claims makes the entry suspect. That can be
+ *  true, because a table is up to a second behind the directory: the region may have grown, or a migration into it may
+ *  have completed. */
+static enum mcomp_status add_listed_candidate(const struct placement *placement, const struct region_entry *listed,
+                                              struct part_list *candidates, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     struct part part;
-    bool found = false, is_target = part_is_migration_entry(listed) && listed->state == REGION_IN_USE && listed->info.bytes >= DICT_BLOCK_BYTES;
+    bool found = false, is_target = part_is_migration_entry(listed) && listed->state == REGION_IN_USE &&
+                                    listed->info.bytes >= DICT_BLOCK_BYTES;
     enum mcomp_status status = MCOMP_OK;
     if (is_target || part_get_base_name(listed, placement->old.segment_bytes, base_name))
         status = part_read(&placement->input->live, &placement->old, listed->info.address, &part, &found, err);
-    if (!found || (is_target && !(part.has_copy && part.entry.info.bytes <= listed->info.bytes && check_copy(placement, &part))))
+    if (!found ||
+        (is_target && !(part.has_copy && part.entry.info.bytes <= listed->info.bytes && check_copy(placement, &part))))
         return status;
     if (!is_target) {
         part.entry = *listed;
         memcpy(part.base_name, base_name, sizeof base_name);
     }
     uint64_t used_end = listed->info.address + part_used_bytes(&part);
-    if (used_end > entry_span(listed).to && !name_tables_find_overlap(placement->input->tables, entry_span(listed).to, used_end))
+    if (used_end > entry_span(listed).to &&
+        !name_tables_find_overlap(placement->input->tables, entry_span(listed).to, used_end))
         cover_used_blocks(placement, NULL, &part);
     part.entry.is_suspect |= is_target || part.has_outgrown;
     return append_candidate(&part, candidates, err);
 }
 
-/** Adds what needs no search: the parts that a name table lists, and the snapshot's parts on nodes that cannot be read. */
-static enum mcomp_status add_known_candidates(const struct placement *placement, struct part_list *candidates, struct err *err)
+/** Adds what needs no search: the parts that a name table lists, and the snapshot's parts on nodes that cannot be
+ *  read. */
+static enum mcomp_status add_known_candidates(const struct placement *placement, struct part_list *candidates,
+                                              struct err *err)
 {
     const struct name_tables *tables = placement->input->tables;
     enum mcomp_status status = MCOMP_OK;
@@ -149,11 +169,14 @@ static const struct region_entry *find_old_entry(const struct placement *placeme
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     const struct region_entry *entry = region_find_overlap(&placement->old, address, address + 1, NULL);
-    return entry && entry->info.address == address && part_get_base_name(entry, placement->old.segment_bytes, base_name) ? entry : NULL;
+    return entry && entry->info.address == address && part_get_base_name(entry, placement->old.segment_bytes, base_name)
+               ? entry
+               : NULL;
 }
 
 /** Looks for a header at each address of the node at which a migration can have put one. */
-static enum mcomp_status scan_node(const struct placement *placement, uint32_t node, struct part_list *candidates, struct err *err)
+static enum mcomp_status scan_node(const struct placement *placement, uint32_t node, struct part_list *candidates,
+                                   struct err *err)
 {
     const struct placement_input *input = placement->input;
     uint64_t segment = placement->old.segment_bytes, words[PLACEMENT_WORDS_MAX];
@@ -176,13 +199,15 @@ static bool needs_search(const struct placement *placement, uint64_t address)
     return !placement_is_lost(placement, address) && placement_table_state(placement, address) == TABLE_ABSENT;
 }
 
-static enum mcomp_status find_candidates(const struct placement *placement, struct part_list *candidates, struct err *err)
+static enum mcomp_status find_candidates(const struct placement *placement, struct part_list *candidates,
+                                         struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     enum mcomp_status status = placement->input->tables ? add_known_candidates(placement, candidates, err) : MCOMP_OK;
     for (size_t i = 0; i < placement->old.count && status == MCOMP_OK; i++) {
         const struct region_entry *old = &placement->old.entries[i];
-        if (needs_search(placement, old->info.address) && part_get_base_name(old, placement->old.segment_bytes, base_name))
+        if (needs_search(placement, old->info.address) &&
+            part_get_base_name(old, placement->old.segment_bytes, base_name))
             status = add_candidate(placement, old->info.address, old, candidates, err);
     }
     for (uint32_t node = 0; node < placement->input->nodes && status == MCOMP_OK; node++)
@@ -193,9 +218,10 @@ static enum mcomp_status find_candidates(const struct placement *placement, stru
 
 /* ---- unused blocks ---- */
 
-/** Sets *is_available if the block at `offset` is zero, or has come into use since the part's header was read. `buffer` holds a block. */
-static enum mcomp_status check_spare_block(const struct placement *placement, const struct part *part, uint64_t offset, uint8_t *buffer, bool *is_available,
-                                           struct err *err)
+/** Sets *is_available if the block at `offset` is zero, or has come into use since the part's header was read. `buffer`
+ *  holds a block. */
+static enum mcomp_status check_spare_block(const struct placement *placement, const struct part *part, uint64_t offset,
+                                           uint8_t *buffer, bool *is_available, struct err *err)
 {
     const struct region_source *live = &placement->input->live;
     struct part now;
@@ -208,17 +234,19 @@ static enum mcomp_status check_spare_block(const struct placement *placement, co
     return status;
 }
 
-enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, const struct part *part, uint64_t limit, struct region_entry *entry,
-                                            struct err *err)
+enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, const struct part *part, uint64_t limit,
+                                            struct region_entry *entry, struct err *err)
 {
     struct mcomp_region_info *info = &entry->info;
     uint64_t most_bytes = info->bytes + info->bytes / 2; /* A client lengthens a full region by half. */
     uint8_t *buffer = malloc(DICT_BLOCK_BYTES);
-    enum mcomp_status status = buffer ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery");
+    enum mcomp_status status =
+        buffer ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery");
     for (bool is_available = true; status == MCOMP_OK && is_available && info->bytes < most_bytes;) {
         uint64_t end = info->address + info->bytes + DICT_BLOCK_BYTES;
         is_available = end <= limit && may_claim(placement, part, (struct region_span){info->address, end}) &&
-                       !(placement->input->tables && name_tables_find_overlap(placement->input->tables, end - DICT_BLOCK_BYTES, end));
+                       !(placement->input->tables &&
+                         name_tables_find_overlap(placement->input->tables, end - DICT_BLOCK_BYTES, end));
         if (is_available)
             status = check_spare_block(placement, part, info->bytes, buffer, &is_available, err);
         info->bytes += is_available ? DICT_BLOCK_BYTES : 0;
@@ -256,17 +284,20 @@ static bool parts_conflict(const struct part *a, const struct part *b)
     return a->dict.seed != b->dict.seed || (a->keys.first <= b->keys.last && b->keys.first <= a->keys.last);
 }
 
-/** Orders parts by the width of their range, widest first. If only the target of a split has applied its cutover, the source still has all keys. */
+/** Orders parts by the width of their range, widest first. If only the target of a split has applied its cutover, the
+ *  source still has all keys. */
 static int compare_widths(const void *a, const void *b)
 {
     const struct part *left = a, *right = b;
     uint32_t left_width = left->keys.last - left->keys.first, right_width = right->keys.last - right->keys.first;
     if (left_width != right_width)
         return left_width > right_width ? -1 : 1;
-    return left->entry.info.address < right->entry.info.address ? -1 : left->entry.info.address > right->entry.info.address;
+    return left->entry.info.address < right->entry.info.address ? -1
+                                                                : left->entry.info.address > right->entry.info.address;
 }
 
-static enum mcomp_status accept_candidate(const struct placement *placement, const struct part *part, struct part_list *survivors, struct err *err)
+static enum mcomp_status accept_candidate(const struct placement *placement, const struct part *part,
+                                          struct part_list *survivors, struct err *err)
 {
     bool is_usable = hash_range_is_set(part->keys);
     for (size_t i = 0; i < survivors->count && is_usable; i++)
@@ -274,7 +305,9 @@ static enum mcomp_status accept_candidate(const struct placement *placement, con
     if (is_usable)
         return part_list_add(survivors, part, err);
     if (part->has_copy)
-        placement_report(placement, "the memory at 0x%" PRIx64 " claims to be %s, which is ignored, because it does not match the other parts",
+        placement_report(placement,
+                         "the memory at 0x%" PRIx64
+                         " claims to be %s, which is ignored, because it does not match the other parts",
                          part->entry.info.address, part->entry.info.name);
     return MCOMP_OK;
 }

@@ -5,7 +5,8 @@
 #include "net/daemon/notify.h"
 #include "server/gateway/gateway.h"
 
-#define PING_INTERVAL_S 5. /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
+/* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
+#define PING_INTERVAL_S 5.
 
 static void gateway_stopped_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {

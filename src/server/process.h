@@ -11,10 +11,10 @@
 
 /** Owned by main() or failover_run(), and used only on the main thread. */
 struct process {
-    struct server *server;   /* borrowed; NULL while the process is not serving its node */
-    struct metrics *metrics; /* borrowed; NULL if disabled */
-    struct ev_loop *loop;    /* borrowed; the default loop */
-    void (*stop)(void *arg); /* Called for each termination signal, once the gateway has stopped. */
+    struct server *server;            /* borrowed; NULL while the process is not serving its node */
+    struct metrics *metrics;          /* borrowed; NULL if disabled */
+    struct ev_loop *loop;             /* borrowed; the default loop */
+    void (*stop)(void *arg);          /* Called for each termination signal, once the gateway has stopped. */
     void (*announce_stop)(void *arg); /* Called at once on the first one. May be NULL. */
     void *arg;
     struct daemon_signals signals;

@@ -23,12 +23,13 @@
 
 #define HOLD_MS_MAX 1000u
 
-/** State of a hold: a short pause of all writers, during which a mark (a point in time shared by all nodes) is written to the journal. */
+/** State of a hold: a short pause of all writers, during which a mark (a point in time shared by all nodes) is written
+ *  to the journal. */
 struct hold {
     uint64_t mark; /* ID of the mark, or 0 if writers are not held. */
     bool drained;  /* No write is in progress, and the leader has been told. */
     uint64_t since_ns, lease_end_ns;
-    uint64_t gap_end_ns;          /* No new hold starts before this time, so that writers cannot be starved. */
+    uint64_t gap_end_ns;            /* No new hold starts before this time, so that writers cannot be starved. */
     struct segment_command pending; /* The HOLD to answer once the segment has drained. */
 };
 
@@ -37,24 +38,29 @@ struct snapshot_agent {
     const struct node *node; /* borrowed */
     struct freeze freeze;
     struct segment_command pending; /* The FREEZE to answer once the segment has drained. */
-    struct hold hold;             /* Active only while `freeze` is not holding writers. */
-    uint32_t progress;            /* Progress of the capture at the last check. */
+    struct hold hold;               /* Active only while `freeze` is not holding writers. */
+    uint32_t progress;              /* Progress of the capture at the last check. */
     _Atomic bool stopping;
     pthread_t thread;
 };
 
-static void send_answer(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
+static void send_answer(struct snapshot_agent *agent, const struct segment_command *command,
+                        const struct freeze_effects *effects)
 {
-    _Static_assert(FREEZE_ANSWER_FROZEN == (int)SEGMENT_ANSWER_FROZEN && FREEZE_ANSWER_OK == (int)SEGMENT_ANSWER_OK, "answers travel as they are");
+    _Static_assert(FREEZE_ANSWER_FROZEN == (int)SEGMENT_ANSWER_FROZEN && FREEZE_ANSWER_OK == (int)SEGMENT_ANSWER_OK,
+                   "answers travel as they are");
     if (effects->answer == FREEZE_ANSWER_NONE || command->kind == SEGMENT_COMMAND_END)
         return;
-    struct segment_answer reply = {.result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
-    if (feed_wait(agent->node->feed)) /* wait for the backup or journal, because the snapshot process forwards the answer to other nodes */
+    struct segment_answer reply = {
+        .result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
+    /* wait for the backup or journal, because the snapshot process forwards the answer to other nodes */
+    if (feed_wait(agent->node->feed))
         segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
 /** Applies the effects and then answers, so that the answer is true when the snapshot process reads it. */
-static void apply_effects(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
+static void apply_effects(struct snapshot_agent *agent, const struct segment_command *command,
+                          const struct freeze_effects *effects)
 {
     if (effects->store_max_round)
         segment_set_max_round(agent->node->segment, agent->freeze.max_round);
@@ -67,7 +73,8 @@ static void apply_effects(struct snapshot_agent *agent, const struct segment_com
     if (effects->open_gate) {
         segment_thaw(agent->node->segment);
         waiting_notify_thaw(agent->node->waiting);
-        if (agent->node->names) /* a recovery takes a region that the snapshot has, and the name table lacks, for dropped */
+        /* a recovery takes a region that the snapshot has, and the name table lacks, for dropped */
+        if (agent->node->names)
             (void)name_fetcher_request(agent->node->names, NAME_FETCH_FOR_ACCESS);
     }
     send_answer(agent, command, effects);
@@ -85,7 +92,8 @@ static void check_capture(struct snapshot_agent *agent)
         agent->freeze.capture_live = false;
 }
 
-/** Returns true if the command's round or mark leaves out an added node. Call it after restore_gate_freeze_begin(), which keeps the count from rising. */
+/** Returns true if the command's round or mark leaves out an added node. Call it after restore_gate_freeze_begin(),
+ *  which keeps the count from rising. */
 static bool omits_node(const struct snapshot_agent *agent, const struct segment_command *command)
 {
     return command->node_count < segment_node_count(agent->node->segment) && !DEFECT(ROUND_OMITS_NODE);
@@ -93,7 +101,8 @@ static bool omits_node(const struct snapshot_agent *agent, const struct segment_
 
 /* ---- marks ---- */
 
-static void send_mark_answer(struct snapshot_agent *agent, const struct segment_command *command, enum segment_answer_result result, uint64_t pause_ns)
+static void send_mark_answer(struct snapshot_agent *agent, const struct segment_command *command,
+                             enum segment_answer_result result, uint64_t pause_ns)
 {
     struct segment_answer reply = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
     if (result == SEGMENT_ANSWER_FROZEN)
@@ -111,8 +120,8 @@ static void release_hold(struct snapshot_agent *agent)
 static void begin_hold(struct snapshot_agent *agent, const struct segment_command *command)
 {
     uint64_t now_ns = clock_mono_ns();
-    bool allowed = agent->node->journal && !agent->hold.mark && agent->freeze.mode == FREEZE_NORMAL && command->mark && command->lease_ms <= HOLD_MS_MAX &&
-        now_ns >= agent->hold.gap_end_ns;
+    bool allowed = agent->node->journal && !agent->hold.mark && agent->freeze.mode == FREEZE_NORMAL && command->mark &&
+                   command->lease_ms <= HOLD_MS_MAX && now_ns >= agent->hold.gap_end_ns;
     if (!allowed || !restore_gate_freeze_begin(agent->node->gate)) {
         send_mark_answer(agent, command, SEGMENT_ANSWER_BUSY, 0);
         return;
@@ -122,13 +131,16 @@ static void begin_hold(struct snapshot_agent *agent, const struct segment_comman
         send_mark_answer(agent, command, SEGMENT_ANSWER_GROWN, 0);
         return;
     }
-    agent->hold = (struct hold){.mark = command->mark, .since_ns = now_ns, .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000), .pending = *command};
+    agent->hold = (struct hold){.mark = command->mark,
+                                .since_ns = now_ns,
+                                .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000),
+                                .pending = *command};
     segment_freeze(agent->node->segment);
     restore_gate_freeze_end(agent->node->gate);
 }
 
-/** Handles a command that concerns a mark, or rejects one that conflicts with a hold. Returns false for other commands. It never waits for
- *  the disk: if the journal loses records, it loses the mark too. */
+/** Handles a command that concerns a mark, or rejects one that conflicts with a hold. Returns false for other commands.
+ *  It never waits for the disk: if the journal loses records, it loses the mark too. */
 static bool handle_mark_command(struct snapshot_agent *agent, const struct segment_command *command)
 {
     struct hold *hold = &agent->hold;
@@ -141,7 +153,8 @@ static bool handle_mark_command(struct snapshot_agent *agent, const struct segme
         begin_hold(agent, command);
         return true;
     case SEGMENT_COMMAND_MARK:
-        if (held && hold->drained && journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
+        if (held && hold->drained &&
+            journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
             send_mark_answer(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
         else
             send_mark_answer(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);
@@ -186,7 +199,9 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
     }
     if (omits_node(agent, command)) {
         restore_gate_freeze_end(agent->node->gate);
-        segment_mailbox_answer(agent->node->segment, command, &(struct segment_answer){.result = SEGMENT_ANSWER_GROWN, .max_round = agent->freeze.max_round});
+        segment_mailbox_answer(
+            agent->node->segment, command,
+            &(struct segment_answer){.result = SEGMENT_ANSWER_GROWN, .max_round = agent->freeze.max_round});
         return;
     }
     freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* a restore may have raised it */
@@ -199,8 +214,10 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
 
 static void handle_command(struct snapshot_agent *agent, const struct segment_command *command)
 {
-    static void (*const decide[])(struct freeze *freeze, uint32_t round, uint64_t now_ns, struct freeze_effects *effects) = {
-        [SEGMENT_COMMAND_CUT] = freeze_on_cut, [SEGMENT_COMMAND_UNFREEZE] = freeze_on_unfreeze, [SEGMENT_COMMAND_END] = freeze_on_end};
+    static void (*const decide[])(struct freeze *freeze, uint32_t round, uint64_t now_ns,
+                                  struct freeze_effects *effects) = {[SEGMENT_COMMAND_CUT] = freeze_on_cut,
+                                                                     [SEGMENT_COMMAND_UNFREEZE] = freeze_on_unfreeze,
+                                                                     [SEGMENT_COMMAND_END] = freeze_on_end};
     struct freeze_effects effects;
     if (handle_mark_command(agent, command))
         return;
@@ -209,7 +226,8 @@ static void handle_command(struct snapshot_agent *agent, const struct segment_co
         handle_freeze(agent, command);
         return;
     }
-    decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects); /* the mailbox admits no other kinds */
+    /* the mailbox admits no other kinds */
+    decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects);
     apply_effects(agent, command, &effects);
 }
 
@@ -231,7 +249,8 @@ static void check_timeouts(struct snapshot_agent *agent)
     if (held && effects.open_gate) {
         char keys[48];
         snprintf(keys, sizeof keys, "round=%" PRIu32, agent->freeze.round);
-        log_line(LOG_WARN, "agent", "lease", keys, "the lease ran out before the snapshot's leader took its cut: writers continue");
+        log_line(LOG_WARN, "agent", "lease", keys,
+                 "the lease ran out before the snapshot's leader took its cut: writers continue");
     }
     apply_effects(agent, &agent->pending, &effects);
 }

@@ -18,15 +18,15 @@
 /** Owned by standalone_run(), and used only on the main loop. */
 struct standalone {
     struct standalone_options options;
-    struct node stub_node;     /* Minimal node for encoding refusals while there is no server. */
+    struct node stub_node; /* Minimal node for encoding refusals while there is no server. */
     struct listeners listeners;
     struct process process;
-    struct ev_loop *loop;   /* borrowed */
+    struct ev_loop *loop; /* borrowed */
     struct lost_memory lost;
     pthread_mutex_t lock;   /* Guards `server`, since refusals may be sent on another thread. */
     struct server *server;  /* owned; NULL while no server is running */
     bool exposed;           /* listeners_are_exposed() */
-    ev_async restart;         /* Requests a restart of the server. */
+    ev_async restart;       /* Requests a restart of the server. */
     enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
 };
@@ -64,8 +64,13 @@ static enum mcomp_status start_server(struct standalone *self, struct err *err)
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
-    *server = (struct server){.config = *options->config, .listen_at = options->listen_at, .restore_path = options->restore_path, .exposed = self->exposed};
-    server->node = (struct node){.number = options->node, .unix_socket = self->listeners.unix_socket, .unix_key = self->listeners.unix_key,
+    *server = (struct server){.config = *options->config,
+                              .listen_at = options->listen_at,
+                              .restore_path = options->restore_path,
+                              .exposed = self->exposed};
+    server->node = (struct node){.number = options->node,
+                                 .unix_socket = self->listeners.unix_socket,
+                                 .unix_key = self->listeners.unix_key,
                                  .lost = &self->lost};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
@@ -127,7 +132,8 @@ static void run_loop(struct standalone *self)
 {
     const struct standalone_options *options = &self->options;
     process_start(&self->process);
-    log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node, options->config->grid, options->listen_at->text);
+    log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node,
+             options->config->grid, options->listen_at->text);
     self->exposed = listeners_are_exposed(&self->listeners, options->config);
     atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
@@ -144,7 +150,8 @@ static enum mcomp_status start_components(struct standalone *self, struct err *e
     const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
     /* a journal replay is slow, so /alive must answer early; without one, an open port means that the node is ready */
     bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF;
-    enum mcomp_status code = may_replay ? metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
+    enum mcomp_status code =
+        may_replay ? metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = start_server(self, err);
     if (code == MCOMP_OK && !may_replay)
@@ -154,15 +161,19 @@ static enum mcomp_status start_components(struct standalone *self, struct err *e
 
 enum mcomp_status standalone_run(const struct standalone_options *options, struct err *err)
 {
-    struct standalone self = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0),
-                              .lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
+    struct standalone self = {.options = *options,
+                              .stub_node = {.config = options->config, .number = options->node},
+                              .loop = ev_default_loop(0),
+                              .lock = PTHREAD_MUTEX_INITIALIZER,
+                              .err = err};
     if (!self.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
     enum mcomp_status code = listeners_bind(&self.listeners, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    self.process = (struct process){.metrics = self.listeners.metrics, .loop = self.loop, .stop = stop_cb, .arg = self.loop};
+    self.process =
+        (struct process){.metrics = self.listeners.metrics, .loop = self.loop, .stop = stop_cb, .arg = self.loop};
     ev_async_init(&self.restart, restart_cb);
     self.restart.data = &self;
     ev_async_start(self.loop, &self.restart);

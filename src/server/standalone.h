@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Main loop of a process in a grid with copies = 1. It serves the node until it is stopped. If the node lost its memory, it restarts the
- *  server once it learns how far to replay its journal (common_mark.h). */
+/** Main loop of a process in a grid with copies = 1. It serves the node until it is stopped. If the node lost its
+ *  memory, it restarts the server once it learns how far to replay its journal (common_mark.h). */
 #ifndef SERVER_STANDALONE_H
 #define SERVER_STANDALONE_H
 

@@ -24,31 +24,40 @@ static void *query_node(void *arg)
     uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
     enum mcomp_status status = MCOMP_OK;
     if (!target->exchange.config && target->is_pinned)
-        status = exchange_open_process(&target->exchange, query->config, query->proxy, query->node, target->second, deadline_ns, &target->err);
+        status = exchange_open_process(&target->exchange, query->config, query->proxy, query->node, target->second,
+                                       deadline_ns, &target->err);
     else if (!target->exchange.config)
         status = exchange_open(&target->exchange, query->config, query->proxy, query->node, deadline_ns, &target->err);
     target->second = target->exchange.second;
     if (status == MCOMP_OK)
-        status = exchange_ask(&target->exchange, &query->request, query->result, deadline_ns, &target->response, &target->err);
+        status = exchange_ask(&target->exchange, &query->request, query->result, deadline_ns, &target->response,
+                              &target->err);
     if (status != MCOMP_OK)
         exchange_close(&target->exchange);
     return NULL;
 }
 
-void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *const *requests,
-                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
+void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy,
+                     const exchange_request *const *requests, Mcomp__Snapshot__V1__Response__ResultCase result,
+                     uint64_t timeout_ns)
 {
     struct query_job query[GRID_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < config_node_count(config); i++)
         if (requests[i])
-            query[count++] = (struct query_job){.target = &node[i], .config = config, .proxy = proxy, .node = i, .request = *requests[i], .result = result,
+            query[count++] = (struct query_job){.target = &node[i],
+                                                .config = config,
+                                                .proxy = proxy,
+                                                .node = i,
+                                                .request = *requests[i],
+                                                .result = result,
                                                 .timeout_ns = timeout_ns};
     run_parallel(query_node, query, sizeof *query, count);
 }
 
-void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *request,
-                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
+void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy,
+                     const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
+                     uint64_t timeout_ns)
 {
     const exchange_request *requests[GRID_NODES_MAX] = {0};
     for (uint32_t i = 0; i < config_node_count(config); i++)
@@ -68,13 +77,15 @@ bool node_query_pin_other(struct node_query *asked, struct node_query *other, co
 
 static uint64_t history_start(const struct node_query *listed)
 {
-    return listed->response && listed->response->list->past_since_ns ? listed->response->list->past_since_ns : UINT64_MAX;
+    return listed->response && listed->response->list->past_since_ns ? listed->response->list->past_since_ns
+                                                                     : UINT64_MAX;
 }
 
 uint64_t query_history_start(struct node_query *listed, const struct config *config, uint64_t timeout_ns)
 {
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
-    const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list), *requests[GRID_NODES_MAX] = {0};
+    const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list),
+                           *requests[GRID_NODES_MAX] = {0};
     uint32_t count = config_node_count(config);
     uint64_t start_ns = 0;
     struct node_query *other = calloc(count, sizeof *other);
@@ -85,7 +96,8 @@ uint64_t query_history_start(struct node_query *listed, const struct config *con
             requests[i] = &request;
     query_each_node(other, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
     for (uint32_t i = 0; i < count; i++) {
-        uint64_t node_ns = history_start(&listed[i]) < history_start(&other[i]) ? history_start(&listed[i]) : history_start(&other[i]);
+        uint64_t node_ns =
+            history_start(&listed[i]) < history_start(&other[i]) ? history_start(&listed[i]) : history_start(&other[i]);
         start_ns = node_ns > start_ns ? node_ns : start_ns;
     }
     node_query_close(other, count);

@@ -10,24 +10,28 @@ struct node_query {
     struct exchange exchange;    /* Stays open after a response. */
     exchange_response *response; /* Owned. NULL if there is no response, in which case `err` has the reason. */
     struct err err;
-    bool second;                 /* The last request went to the snapshot process of the node's second process. */
-    bool is_pinned;              /* Requests go to that process, and not to the one that acts for the node. */
+    bool second;    /* The last request went to the snapshot process of the node's second process. */
+    bool is_pinned; /* Requests go to that process, and not to the one that acts for the node. */
 };
 
-/** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all have responded or
- *  `timeout_ns` expires (0 for no timeout). */
-void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *request,
-                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
+/** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all
+ *  have responded or `timeout_ns` expires (0 for no timeout). */
+void query_all_nodes(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy,
+                     const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
+                     uint64_t timeout_ns);
 
 /** Like query_all_nodes(), but with a separate request for each node. Skips nodes whose request is NULL. */
-void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy, const exchange_request *const *requests,
-                     Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
+void query_each_node(struct node_query *node, const struct config *config, const struct exchange_proxy *proxy,
+                     const exchange_request *const *requests, Mcomp__Snapshot__V1__Response__ResultCase result,
+                     uint64_t timeout_ns);
 
-/** Pins `other` to the snapshot process that `asked` did not use, and `asked` to its own. Returns false if the node has only one. */
+/** Pins `other` to the snapshot process that `asked` did not use, and `asked` to its own. Returns false if the node has
+ *  only one. */
 bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node);
 
-/** Returns the time from which the journals of all nodes have every moment, in nanoseconds since 1970, or 0. `listed` has each node's response to List. With
- *  two copies, each journal has the periods in which its process served, so this also asks the other snapshot processes. */
+/** Returns the time from which the journals of all nodes have every moment, in nanoseconds since 1970, or 0. `listed`
+ *  has each node's response to List. With two copies, each journal has the periods in which its process served, so this
+ *  also asks the other snapshot processes. */
 uint64_t query_history_start(struct node_query *listed, const struct config *config, uint64_t timeout_ns);
 
 /** Frees all responses so that another request can be sent. Connections stay open. */

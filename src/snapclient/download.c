@@ -7,7 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none has offered the file. */
+/* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none
+ * has offered the file. */
 #define PROBE_TIMEOUT_NS 2000000000u
 #define NODES_TEXT_BYTES 160u
 
@@ -63,7 +64,8 @@ exchange_request *download_prepare_request(struct download *download, uint32_t n
     pull->pull_file.header = header;
     pull->pull_file.address = header ? 0 : download->address;
     pull->pull_file.relative = download->is_relative;
-    pull->pull_file.n_range_start = pull->pull_file.n_range_end = download_is_whole_grid(download) ? 0 : pull->ranges.count;
+    pull->pull_file.n_range_start = pull->pull_file.n_range_end =
+        download_is_whole_grid(download) ? 0 : pull->ranges.count;
     pull->pull_file.range_start = pull->ranges.start;
     pull->pull_file.range_end = pull->ranges.end;
     pull->request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &pull->pull_file);
@@ -76,7 +78,8 @@ static void request_headers(struct download *download, uint64_t timeout_ns)
     const exchange_request *requests[GRID_NODES_MAX];
     for (uint32_t i = 0; i < config_node_count(download->config); i++)
         requests[i] = download_prepare_request(download, i, true);
-    query_each_node(download->node, download->config, download->proxy, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
+    query_each_node(download->node, download->config, download->proxy, requests,
+                    MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
 }
 
 Mcomp__Snapshot__V1__Header *download_node_header(const struct download *download, uint32_t node)
@@ -114,8 +117,10 @@ static enum mcomp_status set_no_source_error(const struct download *download, st
         if (download->node[i].err.code != MCOMP_NOT_FOUND)
             cause = &download->node[i].err;
     if (!cause)
-        return err_set(err, MCOMP_NOT_FOUND, "there is no file %s here, nor on any node (asked: %s): 'mcomp snapshot list' shows all snapshots",
-                       download->name, missing);
+        return err_set(
+            err, MCOMP_NOT_FOUND,
+            "there is no file %s here, nor on any node (asked: %s): 'mcomp snapshot list' shows all snapshots",
+            download->name, missing);
     if (!missing[0])
         return err_set(err, cause->code, "cannot fetch %s: %s", download->name, cause->text);
     return err_set(err, cause->code, "cannot fetch %s (not on: %s): %s", download->name, missing, cause->text);
@@ -129,10 +134,12 @@ static uint32_t count_responses(const struct download *download)
     return count;
 }
 
-/** Returns true if the header matches the round number in the file name. A mismatch means that the file was replaced. */
+/** Returns true if the header matches the round number in the file name. A mismatch means that the file was
+ *  replaced. */
 static bool matches_name(const struct download *download, const Mcomp__Snapshot__V1__Header *header)
 {
-    return strtoul(download->name + strlen(download->config->grid) + 1, NULL, 16) == header->round && strcmp(header->grid, download->config->grid) == 0;
+    return strtoul(download->name + strlen(download->config->grid) + 1, NULL, 16) == header->round &&
+           strcmp(header->grid, download->config->grid) == 0;
 }
 
 enum mcomp_status download_find_copies(struct download *download, struct err *err)
@@ -148,9 +155,12 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
         if (!node->response || (header && matches_name(download, header)))
             continue;
         if (header)
-            err_set(&node->err, MCOMP_DATA_LOSS, "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i, header->round);
+            err_set(&node->err, MCOMP_DATA_LOSS,
+                    "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i,
+                    header->round);
         else
-            err_set(&node->err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs a version that gives files to other nodes only", i);
+            err_set(&node->err, MCOMP_UNIMPLEMENTED,
+                    "node %" PRIu32 " runs a version that gives files to other nodes only", i);
         node_query_reset(node, 1);
     }
     if (count_responses(download) == 0)
@@ -162,13 +172,19 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
 }
 
 /** Fails if a node has an unreadable snapshot that is newer than `best`, which may be NULL. */
-static enum mcomp_status check_no_newer_unreadable(const struct download *download, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
+static enum mcomp_status check_no_newer_unreadable(const struct download *download,
+                                                   const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
 {
     for (uint32_t i = 0; i < config_node_count(download->config); i++) {
-        const Mcomp__Snapshot__V1__RoundStatus *status = download->node[i].response ? download->node[i].response->round_status : NULL;
-        if (status && snapshot_is_name(status->damaged_file, download->config->grid) && (!best || strcmp(status->damaged_file, best->newest_file) > 0))
-            return err_set(err, MCOMP_DATA_LOSS, "the newest snapshot, %s on node %" PRIu32 ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
-                           status->damaged_file, i, best ? "to use the one before it, name " : "there is no other", best ? best->newest_file : "");
+        const Mcomp__Snapshot__V1__RoundStatus *status =
+            download->node[i].response ? download->node[i].response->round_status : NULL;
+        if (status && snapshot_is_name(status->damaged_file, download->config->grid) &&
+            (!best || strcmp(status->damaged_file, best->newest_file) > 0))
+            return err_set(err, MCOMP_DATA_LOSS,
+                           "the newest snapshot, %s on node %" PRIu32
+                           ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
+                           status->damaged_file, i, best ? "to use the one before it, name " : "there is no other",
+                           best ? best->newest_file : "");
     }
     return MCOMP_OK;
 }
@@ -180,23 +196,27 @@ enum mcomp_status download_find_newest(struct download *download, struct err *er
     const Mcomp__Snapshot__V1__RoundStatus *best = NULL;
     const struct err *unreachable = NULL;
     query.newest = true;
-    query_all_nodes(download->node, download->config, download->proxy, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, download->timeout_ns);
+    query_all_nodes(download->node, download->config, download->proxy, &request,
+                    MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, download->timeout_ns);
     for (uint32_t i = 0; i < config_node_count(download->config); i++) {
         const struct node_query *node = &download->node[i];
         const Mcomp__Snapshot__V1__RoundStatus *status = node->response ? node->response->round_status : NULL;
         if (!status)
             unreachable = unreachable ? unreachable : &node->err;
-        else if (status->newest && snapshot_is_name(status->newest_file, download->config->grid) && (!best || status->newest->round > best->newest->round))
+        else if (status->newest && snapshot_is_name(status->newest_file, download->config->grid) &&
+                 (!best || status->newest->round > best->newest->round))
             best = status;
     }
     enum mcomp_status status = check_no_newer_unreadable(download, best, err);
     if (status == MCOMP_OK && !best)
-        status = unreachable ? err_set(err, unreachable->code, "no node that answers has a snapshot: %s", unreachable->text)
-                        : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
+        status = unreachable
+                     ? err_set(err, unreachable->code, "no node that answers has a snapshot: %s", unreachable->text)
+                     : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
     if (status == MCOMP_OK && best) {
         snprintf(download->name, sizeof download->name, "%s", best->newest_file);
         if (unreachable)
-            warn(download, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", download->name, unreachable->text);
+            warn(download, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s",
+                 download->name, unreachable->text);
     }
     node_query_reset(download->node, config_node_count(download->config));
     return status;
@@ -225,19 +245,23 @@ enum mcomp_status download_from_node(struct download *download, uint32_t number,
     exchange_response *response;
     struct exchange *exchange = &download->node[number].exchange;
     uint64_t deadline_ns = exchange_deadline(download->timeout_ns);
-    enum mcomp_status status = exchange->config ? MCOMP_OK : exchange_open(exchange, download->config, download->proxy, number, deadline_ns, err);
+    enum mcomp_status status =
+        exchange->config ? MCOMP_OK
+                         : exchange_open(exchange, download->config, download->proxy, number, deadline_ns, err);
     if (status == MCOMP_OK)
-        status = exchange_ask(exchange, download_prepare_request(download, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns,
-                              &response, err);
+        status = exchange_ask(exchange, download_prepare_request(download, number, false),
+                              MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
     if (status != MCOMP_OK) {
         exchange_close(exchange);
         return status;
     }
     *complete = response->pull->complete;
-    /* Each node caches only one rebuilt point in time. If another client has replaced ours, the node rebuilds it and the caller retries. */
+    /* Each node caches only one rebuilt point in time. If another client has replaced ours, the node rebuilds it and
+     * the caller retries. */
     const Mcomp__Snapshot__V1__Header *header = response->pull->header;
     if (download->is_time && header && header->cut_utc_ns != download_first_header(download)->cut_utc_ns)
-        status = err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " now gives another moment for this time: try again", number);
+        status = err_set(err, MCOMP_UNAVAILABLE,
+                         "the journal of node %" PRIu32 " now gives another moment for this time: try again", number);
     else if (!download->is_time || !response->pull->made_percent)
         status = store_chunks(download, response->pull, err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);

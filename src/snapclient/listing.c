@@ -39,7 +39,8 @@ uint64_t listing_file_bytes(struct exchange *exchange, const char *name, uint64_
     exchange_response *response = NULL;
     struct err ignored;
     uint64_t bytes = 0;
-    if (exchange_ask(exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &response, &ignored) != MCOMP_OK)
+    if (exchange_ask(exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns),
+                     &response, &ignored) != MCOMP_OK)
         return 0;
     for (size_t i = 0; i < response->list->n_file; i++)
         if (strcmp(response->list->file[i]->name, name) == 0)

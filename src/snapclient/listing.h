@@ -13,8 +13,8 @@ struct file_copy {
     uint32_t node;
 };
 
-/** Returns all files in the responses to List, newest first. The copies of a file are adjacent: first the intact ones, and then by node. The caller frees the
- *  array. Returns NULL if there is no memory. */
+/** Returns all files in the responses to List, newest first. The copies of a file are adjacent: first the intact ones,
+ *  and then by node. The caller frees the array. Returns NULL if there is no memory. */
 struct file_copy *listing_merge(const struct node_query *listed, uint32_t nodes, size_t *count);
 
 /** Asks a process for the size of one of its files. Returns 0 if that fails. Blocks. */

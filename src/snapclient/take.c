@@ -37,20 +37,25 @@ static bool has_two_processes(const struct take *take)
 
 static enum mcomp_status handle_connection_error(struct take *take, enum mcomp_status status)
 {
-    return status == MCOMP_UNAVAILABLE && has_two_processes(take) && take->moves < MOVES_MAX ? change_leader(take, GRID_NODES_MAX) : status;
+    return status == MCOMP_UNAVAILABLE && has_two_processes(take) && take->moves < MOVES_MAX
+               ? change_leader(take, GRID_NODES_MAX)
+               : status;
 }
 
 static bool names_other_leader(const struct take *take, const exchange_response *response)
 {
-    return response->status == MCOMP__SNAPSHOT__V1__STATUS__STATUS_ABORTED && response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT &&
+    return response->status == MCOMP__SNAPSHOT__V1__STATUS__STATUS_ABORTED &&
+           response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT &&
            (response->take_snapshot->leader != take->order.node || has_two_processes(take));
 }
 
 static enum mcomp_status connect_to_leader(struct take *take, struct err *err)
 {
-    enum mcomp_status status = take->state == TAKE_FOLLOW_LEADER
-                                   ? exchange_open(&take->watch, take->config, take->proxy, take->leader, exchange_deadline(take->timeout_ns), err)
-                                   : exchange_open_leader(&take->watch, take->config, take->proxy, take->timeout_ns, &take->round, err);
+    enum mcomp_status status =
+        take->state == TAKE_FOLLOW_LEADER
+            ? exchange_open(&take->watch, take->config, take->proxy, take->leader, exchange_deadline(take->timeout_ns),
+                            err)
+            : exchange_open_leader(&take->watch, take->config, take->proxy, take->timeout_ns, &take->round, err);
     if (status == MCOMP_OK)
         take->state = TAKE_REQUEST;
     return status;
@@ -61,7 +66,8 @@ static enum mcomp_status send_request(struct take *take, struct err *err)
     Mcomp__Snapshot__V1__TakeSnapshot message = MCOMP__SNAPSHOT__V1__TAKE_SNAPSHOT__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT, &message);
     uint64_t deadline_ns = exchange_deadline(take->timeout_ns);
-    enum mcomp_status status = exchange_open(&take->order, take->config, take->proxy, take->watch.node, deadline_ns, err);
+    enum mcomp_status status =
+        exchange_open(&take->order, take->config, take->proxy, take->watch.node, deadline_ns, err);
     if (status != MCOMP_OK)
         return status;
     take->unanswered++;
@@ -91,7 +97,8 @@ static enum mcomp_status poll_round(struct take *take, struct err *err)
 {
     free_response(&take->round);
     take->state = TAKE_WAIT;
-    return handle_connection_error(take, exchange_ask_round(&take->watch, false, exchange_deadline(take->timeout_ns), &take->round, err));
+    return handle_connection_error(
+        take, exchange_ask_round(&take->watch, false, exchange_deadline(take->timeout_ns), &take->round, err));
 }
 
 enum mcomp_status take_step(struct take *take, uint64_t wait_ns, struct err *err)

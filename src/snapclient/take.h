@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Asks the leading snapshot process for a snapshot, and follows changes of the leader until there is a result.
  *
- *  It uses two connections. The response to TakeSnapshot arrives on one when the file is on disk, however long that takes. The other polls the state of the
- *  round, which shows the progress and detects an unresponsive leader. One thread at a time. */
+ *  It uses two connections. The response to TakeSnapshot arrives on one when the file is on disk, however long that
+ *  takes. The other polls the state of the round, which shows the progress and detects an unresponsive leader. One
+ *  thread at a time. */
 #ifndef SNAPCLIENT_TAKE_H
 #define SNAPCLIENT_TAKE_H
 
@@ -33,7 +34,8 @@ struct take {
     unsigned unanswered;       /* requests without a response, each of which may lead to a snapshot */
 };
 
-/** Runs the next step, and blocks meanwhile. TAKE_WAIT takes at most `wait_ns`. Only a failed TAKE_FIND_LEADER may be repeated.
+/** Runs the next step, and blocks meanwhile. TAKE_WAIT takes at most `wait_ns`. Only a failed TAKE_FIND_LEADER may be
+ *  repeated.
  *  Errors: those of exchange_open_leader() and exchange_ask(); the reason why the round has failed. */
 MUST_CHECK enum mcomp_status take_step(struct take *take, uint64_t wait_ns, struct err *err);
 

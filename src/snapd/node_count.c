@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A snapshot process does not take part in adding a node. It follows the count that its server stores in the segment. */
+/* A snapshot process does not take part in adding a node. It follows the count that its server stores in the
+ * segment. */
 #include <inttypes.h>
 
 #include "base/lock_guard.h"
@@ -25,9 +26,11 @@ enum mcomp_status snapd_follow_node_count(const struct snapd *snapd, uint32_t *c
 {
     const struct config *config = snapd->config;
     struct segment_found found;
-    (void)!segment_find(config->grid, snapd_memory(snapd), &found, NULL); /* without a segment, this node refuses every round anyway */
+    /* without a segment, this node refuses every round anyway */
+    (void)!segment_find(config->grid, snapd_memory(snapd), &found, NULL);
     *count = found.node_count > config->nodes ? found.node_count : config->nodes;
     if (snapd->node >= *count)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has not joined the grid yet, or its server has not started", snapd->node);
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "node %" PRIu32 " has not joined the grid yet, or its server has not started", snapd->node);
     return raise_count(snapd, *count, err);
 }

@@ -17,12 +17,14 @@ const char *format_peer_address(int fd, char text[PEER_TEXT_BYTES])
     socklen_t bytes = sizeof address;
     char host[64] = "?", port[16] = "?";
     if (getpeername(fd, (struct sockaddr *)&address, &bytes) == 0)
-        (void)getnameinfo((struct sockaddr *)&address, bytes, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+        (void)getnameinfo((struct sockaddr *)&address, bytes, host, sizeof host, port, sizeof port,
+                          NI_NUMERICHOST | NI_NUMERICSERV);
     snprintf(text, PEER_TEXT_BYTES, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
     return text;
 }
 
-void oplog_append_event(const struct config *config, const struct oplog_peer *peer, const char *op, const char *file, enum mcomp_status status)
+void oplog_append_event(const struct config *config, const struct oplog_peer *peer, const char *op, const char *file,
+                        enum mcomp_status status)
 {
     static atomic_bool failing; /* suppresses repeated error messages until a write succeeds */
     char client[PEER_TEXT_BYTES], who[IDENTITY_TEXT_BYTES] = "";

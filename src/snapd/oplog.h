@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The snapshot process's entries in the operation log: client connections and file downloads. See docs/run/monitoring.md. */
+/** The snapshot process's entries in the operation log: client connections and file downloads. See
+ *  docs/run/monitoring.md. */
 #ifndef SNAPD_OPLOG_H
 #define SNAPD_OPLOG_H
 
@@ -19,8 +20,9 @@ struct oplog_peer {
     uint16_t via;                /* a VIA_ value of oplog_line.h */
 };
 
-/** Appends an entry to the operation log, if one is configured. `file` names the snapshot, or is NULL. Write errors go to the process log. Thread-safe;
- *  blocks for one short write. */
-void oplog_append_event(const struct config *config, const struct oplog_peer *peer, const char *op, const char *file, enum mcomp_status status);
+/** Appends an entry to the operation log, if one is configured. `file` names the snapshot, or is NULL. Write errors go
+ *  to the process log. Thread-safe; blocks for one short write. */
+void oplog_append_event(const struct config *config, const struct oplog_peer *peer, const char *op, const char *file,
+                        enum mcomp_status status);
 
 #endif

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: cache_hit_rate BYTES EXPONENT SCANS [PORT]
  *
- * Measures the hit rate of a cache of BYTES bytes: gets a key, and puts it on a miss. Uses a new cache in the grid of $MCOMP_CONFIG, or Redis on PORT.
- * There are 200,000 keys of 16 bytes with values of 100 bytes; the k-th most popular is requested with a probability proportional to 1 / k^EXPONENT.
- * SCANS is the fraction of gets, from 0 to 1, for keys that never recur. 64 gets are in flight at a time. The key sequence is deterministic.
+ * Measures the hit rate of a cache of BYTES bytes: gets a key, and puts it on a miss. Uses a new cache in the grid of
+ * $MCOMP_CONFIG, or Redis on PORT. There are 200,000 keys of 16 bytes with values of 100 bytes; the k-th most popular
+ * is requested with a probability proportional to 1 / k^EXPONENT. SCANS is the fraction of gets, from 0 to 1, for keys
+ * that never recur. 64 gets are in flight at a time. The key sequence is deterministic.
  * Prints the hit rate of the second million of two million gets. */
 #include <errno.h>
 #include <inttypes.h>
@@ -118,13 +119,16 @@ static void use_cache(struct lookup *lookups)
     static struct mcomp_value values[DEPTH];
     static const char text[VALUE_BYTES];
     for (uint32_t i = 0; i < DEPTH; i++)
-        check(mcomp_queue_dict_get(queue, cache, lookups[i].key, KEY_BYTES, &values[i], T, on_get, &lookups[i], &error), &error);
+        check(mcomp_queue_dict_get(queue, cache, lookups[i].key, KEY_BYTES, &values[i], T, on_get, &lookups[i], &error),
+              &error);
     while (mcomp_queue_pending(queue) > 0)
         mcomp_queue_run(queue, T);
     for (uint32_t i = 0; i < DEPTH; i++)
         if (!lookups[i].found)
-            check(mcomp_queue_dict_put(queue, cache, lookups[i].key, KEY_BYTES, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
-                                       on_put, NULL, &error), &error);
+            check(mcomp_queue_dict_put(queue, cache, lookups[i].key, KEY_BYTES,
+                                       mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
+                                       on_put, NULL, &error),
+                  &error);
     while (mcomp_queue_pending(queue) > 0)
         mcomp_queue_run(queue, T);
 }
@@ -136,7 +140,8 @@ static int redis = -1;
 
 static void connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     redis = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (redis < 0 || connect(redis, (const struct sockaddr *)&address, sizeof address) != 0 ||
         setsockopt(redis, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0 || !(replies = fdopen(redis, "r")))
@@ -163,7 +168,8 @@ static void use_redis(struct lookup *lookups)
     char commands[DEPTH * (VALUE_BYTES + 64)], line[VALUE_BYTES + 2];
     size_t bytes = 0;
     for (uint32_t i = 0; i < DEPTH; i++)
-        bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*2\r\n$3\r\nGET\r\n$16\r\n%s\r\n", lookups[i].key);
+        bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*2\r\n$3\r\nGET\r\n$16\r\n%s\r\n",
+                                  lookups[i].key);
     send_commands(commands, bytes);
     for (uint32_t i = 0; i < DEPTH; i++) {
         lookups[i].found = !read_reply('$');
@@ -173,7 +179,8 @@ static void use_redis(struct lookup *lookups)
     bytes = 0;
     for (uint32_t i = 0; i < DEPTH; i++)
         if (!lookups[i].found)
-            bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*3\r\n$3\r\nSET\r\n$16\r\n%s\r\n$100\r\n%0100d\r\n", lookups[i].key, 0);
+            bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes,
+                                      "*3\r\n$3\r\nSET\r\n$16\r\n%s\r\n$100\r\n%0100d\r\n", lookups[i].key, 0);
     send_commands(commands, bytes);
     for (uint32_t i = 0; i < DEPTH; i++)
         if (!lookups[i].found)

@@ -2,11 +2,12 @@
 /* usage: dict_bench get|put|add|append CONNECTIONS DEPTH SECONDS
  *        dict_bench fill ENTRIES
  *
- * Runs gets, puts or adds on the grid of $MCOMP_CONFIG from one thread, with DEPTH requests in flight on each connection; 1 and 1 uses blocking calls.
- * There are 100,000 keys of 16 bytes with values of 100 bytes, as in redis-benchmark. append adds such values to a log. Prints one JSON object:
- * operations per second and the median latency in ns.
- * fill puts ENTRIES entries into a new dictionary of initially 1 MiB, and prints the average and minimum region bytes per entry, sampled every 1000
- * entries after the first quarter. */
+ * Runs gets, puts or adds on the grid of $MCOMP_CONFIG from one thread, with DEPTH requests in flight on each
+ * connection; 1 and 1 uses blocking calls. There are 100,000 keys of 16 bytes with values of 100 bytes, as in
+ * redis-benchmark. append adds such values to a log. Prints one JSON object: operations per second and the median
+ * latency in ns.
+ * fill puts ENTRIES entries into a new dictionary of initially 1 MiB, and prints the average and minimum region bytes
+ * per entry, sampled every 1000 entries after the first quarter. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdbool.h>
@@ -53,7 +54,8 @@ static void check(enum mcomp_status status, const struct mcomp_error *reason)
     exit(1);
 }
 
-/* "key:" and twelve digits. redis-benchmark also writes only the digits: printf() would take an eighth of this program's time. */
+/* "key:" and twelve digits. redis-benchmark also writes only the digits: printf() would take an eighth of this
+ * program's time. */
 #define KEY_BYTES 16u
 static size_t make_key(char key[KEY_BYTES], uint64_t number)
 {
@@ -92,12 +94,14 @@ static void submit(struct caller *caller, uint64_t now_ns)
     if (kind == GET)
         status = mcomp_queue_dict_get(caller->queue, dict, key, bytes, &caller->value, T, on_complete, caller, &error);
     else if (kind == PUT)
-        status = mcomp_queue_dict_put(caller->queue, dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
-                                      on_complete, caller, &error);
+        status = mcomp_queue_dict_put(caller->queue, dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text),
+                                      0, MCOMP_PUT_ALWAYS, NULL, T, on_complete, caller, &error);
     else if (kind == APPEND)
-        status = mcomp_queue_log_append(caller->queue, events, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), NULL, T, on_complete, caller, &error);
+        status = mcomp_queue_log_append(caller->queue, events, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), NULL,
+                                        T, on_complete, caller, &error);
     else
-        status = mcomp_queue_dict_add(caller->queue, dict, key, bytes, mcomp_integer(1), 0, &caller->value, T, on_complete, caller, &error);
+        status = mcomp_queue_dict_add(caller->queue, dict, key, bytes, mcomp_integer(1), 0, &caller->value, T,
+                                      on_complete, caller, &error);
     check(status, &error);
 }
 
@@ -144,7 +148,9 @@ static void run_calls(void)
         if (kind == GET)
             check(mcomp_dict_get(dict, key, bytes, &value, T, &error), &error);
         else if (kind == PUT)
-            check(mcomp_dict_put(dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error), &error);
+            check(mcomp_dict_put(dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0,
+                                 MCOMP_PUT_ALWAYS, NULL, T, &error),
+                  &error);
         else if (kind == APPEND)
             check(mcomp_log_append(events, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), NULL, T, &error), &error);
         else
@@ -166,7 +172,9 @@ static void fill(uint64_t entries)
     check(mcomp_dict_open(grid, "fill", &options, &dict, T, &error), &error);
     for (uint64_t i = 0; i < entries; i++) {
         size_t bytes = make_key(key, i);
-        check(mcomp_dict_put(dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error), &error);
+        check(mcomp_dict_put(dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS,
+                             NULL, T, &error),
+              &error);
         if (i % SAMPLE_INTERVAL != SAMPLE_INTERVAL - 1 || i < entries / 4)
             continue;
         struct mcomp_region *region;
@@ -188,14 +196,17 @@ static void on_populated(void *arg, const struct mcomp_completion *completion)
         check(completion->status, completion->error);
 }
 
-/** Puts BATCH_KEYS keys at once, since each round trip may wait for a disk. Returns false if the dictionary must be refreshed first. */
+/** Puts BATCH_KEYS keys at once, since each round trip may wait for a disk. Returns false if the dictionary must be
+ *  refreshed first. */
 static bool put_batch(struct mcomp_queue *queue, uint64_t first)
 {
     const struct mcomp_value value = kind == ADD ? mcomp_integer(0) : mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text);
     char key[KEY_BYTES];
     bool is_stored = true;
     for (uint64_t i = first; i < first + BATCH_KEYS; i++)
-        check(mcomp_queue_dict_put(queue, dict, key, make_key(key, i), value, 0, MCOMP_PUT_ALWAYS, NULL, T, on_populated, &is_stored, &error), &error);
+        check(mcomp_queue_dict_put(queue, dict, key, make_key(key, i), value, 0, MCOMP_PUT_ALWAYS, NULL, T,
+                                   on_populated, &is_stored, &error),
+              &error);
     while (mcomp_queue_pending(queue) > 0)
         mcomp_queue_run(queue, 100);
     return is_stored;
@@ -224,9 +235,11 @@ int main(int argc, char **argv)
     while (argc > 1 && kind < KINDS && strcmp(argv[1], names[kind]) != 0)
         kind++;
     bool fills = argc == 3 && strcmp(argv[1], "fill") == 0;
-    unsigned long connections = argc == 5 ? strtoul(argv[2], NULL, 10) : 0, depth = argc == 5 ? strtoul(argv[3], NULL, 10) : 0;
+    unsigned long connections = argc == 5 ? strtoul(argv[2], NULL, 10) : 0,
+                  depth = argc == 5 ? strtoul(argv[3], NULL, 10) : 0;
     double seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
-    if (!fills && (kind == KINDS || connections < 1 || connections > CONNECTIONS_MAX || depth < 1 || depth > 1024 || !(seconds > 0 && seconds < 3600))) {
+    if (!fills && (kind == KINDS || connections < 1 || connections > CONNECTIONS_MAX || depth < 1 || depth > 1024 ||
+                   !(seconds > 0 && seconds < 3600))) {
         fprintf(stderr, "usage: dict_bench get|put|add|append CONNECTIONS DEPTH SECONDS | fill ENTRIES\n");
         return 2;
     }
@@ -243,7 +256,8 @@ int main(int argc, char **argv)
         else
             run_queues((unsigned)connections, (unsigned)depth);
         double took_s = (double)(clock_mono_ns() - start_ns) / 1e9;
-        printf("{\"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n", (double)latency.count / took_s, histogram_percentile(&latency, 50));
+        printf("{\"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n", (double)latency.count / took_s,
+               histogram_percentile(&latency, 50));
     }
     mcomp_log_close(events);
     mcomp_dict_close(dict);

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of etcd members on this machine, with default settings."""
+
 from __future__ import annotations
 
 import contextlib
@@ -22,7 +23,8 @@ from lib.waiting import wait_until  # noqa: E402
 
 
 def etcd_server() -> str:
-    """Returns the path of etcd. If it is not installed, unpacks Debian's package into the build directory, since installing it would start a service."""
+    """Returns the path of etcd. If it is not installed, unpacks Debian's package into the build directory, since
+    installing it would start a service."""
     directory = os.path.abspath(tool("etcd"))
     path = shutil.which("etcd") or os.path.join(directory, "usr", "bin", "etcd")
     if not os.path.exists(path):
@@ -43,13 +45,31 @@ class Etcd:
         with contextlib.ExitStack() as stack:
             directory = stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))
             ports = [stack.enter_context(contextlib.closing(Port())).number for _ in range(2 * self.count)]
-            self.ports, urls = ports[:self.count], [f"http://127.0.0.1:{port}" for port in ports]
+            self.ports, urls = ports[: self.count], [f"http://127.0.0.1:{port}" for port in ports]
             cluster = ",".join(f"m{i}={urls[self.count + i]}" for i in range(self.count))
             self.members = []
             for i in range(self.count):
-                words = ["--name", f"m{i}", "--data-dir", f"{directory}/{i}", "--listen-client-urls", urls[i], "--advertise-client-urls", urls[i],
-                         "--listen-peer-urls", urls[self.count + i], "--initial-advertise-peer-urls", urls[self.count + i], "--initial-cluster", cluster]
-                self.members.append(stack.enter_context(subprocess.Popen([etcd_server(), *words], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)))
+                words = [
+                    "--name",
+                    f"m{i}",
+                    "--data-dir",
+                    f"{directory}/{i}",
+                    "--listen-client-urls",
+                    urls[i],
+                    "--advertise-client-urls",
+                    urls[i],
+                    "--listen-peer-urls",
+                    urls[self.count + i],
+                    "--initial-advertise-peer-urls",
+                    urls[self.count + i],
+                    "--initial-cluster",
+                    cluster,
+                ]
+                self.members.append(
+                    stack.enter_context(
+                        subprocess.Popen([etcd_server(), *words], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                    )
+                )
                 stack.callback(self.members[-1].kill)
             wait_until(lambda: all(self.put(i) for i in range(self.count)), READY_S, "etcd")
             self.stack = stack.pop_all()
@@ -61,7 +81,9 @@ class Etcd:
     def _post(self, member: int, path: str, body: dict[str, str]) -> dict[str, Any]:
         """Calls the member's JSON gateway. Returns {} if that fails."""
         try:
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.ports[member], timeout=REPLY_TIMEOUT_S)) as connection:
+            with contextlib.closing(
+                http.client.HTTPConnection("127.0.0.1", self.ports[member], timeout=REPLY_TIMEOUT_S)
+            ) as connection:
                 connection.request("POST", path, json.dumps(body))
                 response = connection.getresponse()
                 return dict(json.load(response)) if response.status == 200 else {}
@@ -74,7 +96,12 @@ class Etcd:
     def leader(self) -> int:
         def find() -> list[int]:
             statuses = [self._post(i, "/v3/maintenance/status", {}) for i in range(self.count)]
-            return [i for i, status in enumerate(statuses) if status and status.get("leader") == status["header"]["member_id"]]
+            return [
+                i
+                for i, status in enumerate(statuses)
+                if status and status.get("leader") == status["header"]["member_id"]
+            ]
+
         return int(wait_until(find, READY_S, "etcd's leader")[0])
 
     def measure(self, field: str, connections: int, depth: int, seconds: float) -> float:

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: etcd_puts PORT CONNECTIONS DEPTH SECONDS
  *
- * Measures puts of 64 bytes to etcd, with DEPTH gRPC calls in flight on each connection. Debian does not package etcd's own load generator, and this one takes
- * less CPU time away from the servers. It speaks just enough HTTP/2 for that. After a warm-up of 0.2 s, counts the puts acknowledged within SECONDS, and
- * prints one JSON object. The median latency is meaningful only with DEPTH 1. */
+ * Measures puts of 64 bytes to etcd, with DEPTH gRPC calls in flight on each connection. Debian does not package etcd's
+ * own load generator, and this one takes less CPU time away from the servers. It speaks just enough HTTP/2 for that.
+ * After a warm-up of 0.2 s, counts the puts acknowledged within SECONDS, and prints one JSON object. The median latency
+ * is meaningful only with DEPTH 1. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -30,7 +31,8 @@ enum frame_type { DATA = 0, HEADERS = 1, RST_STREAM = 3, SETTINGS = 4, PING = 6,
 enum frame_flags { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 
 /* HPACK: POST, http, the path, and the content type. */
-static const char request_headers[] = "\x83\x86\x04\x14/etcdserverpb.KV/Put\x0f\x10\x10" "application/grpc";
+static const char request_headers[] = "\x83\x86\x04\x14/etcdserverpb.KV/Put\x0f\x10\x10"
+                                      "application/grpc";
 
 struct connection {
     int fd;
@@ -59,7 +61,8 @@ static void put_bytes(struct connection *connection, const void *bytes, size_t c
     connection->out_bytes += count;
 }
 
-static void put_frame(struct connection *connection, uint8_t type, uint8_t flags, uint32_t stream, const void *payload, size_t bytes)
+static void put_frame(struct connection *connection, uint8_t type, uint8_t flags, uint32_t stream, const void *payload,
+                      size_t bytes)
 {
     uint8_t header[FRAME_HEADER_BYTES] = {0, (uint8_t)(bytes >> 8), (uint8_t)bytes, type, flags};
     const uint32_t id = htonl(stream);
@@ -71,7 +74,8 @@ static void put_frame(struct connection *connection, uint8_t type, uint8_t flags
 /** Queues a call: gRPC's length prefix, and a PutRequest with the fields key and value. */
 static void put_call(struct connection *connection)
 {
-    uint8_t message[5 + 2 + KEY_BYTES + 2 + VALUE_BYTES] = {0, 0, 0, 0, 2 + KEY_BYTES + 2 + VALUE_BYTES, 0x0a, KEY_BYTES};
+    uint8_t message[5 + 2 + KEY_BYTES + 2 + VALUE_BYTES] = {0,    0,        0, 0, 2 + KEY_BYTES + 2 + VALUE_BYTES,
+                                                            0x0a, KEY_BYTES};
     snprintf((char *)message + 7, KEY_BYTES + 1, "key:%012" PRIu32, next_key++ % KEYS);
     message[7 + KEY_BYTES] = 0x12;
     message[8 + KEY_BYTES] = VALUE_BYTES;
@@ -95,7 +99,8 @@ static void flush(struct connection *connection)
 static void open_connection(struct connection *connection, uint16_t port, uint64_t depth)
 {
     static const char preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-    const struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    const struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     const uint32_t window = htonl(UINT32_C(1) << 30);
     connection->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (connection->fd < 0 || connect(connection->fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
@@ -176,7 +181,8 @@ static uint64_t parse_number(const char *text, uint64_t max)
 
 int main(int argc, char **argv)
 {
-    uint64_t port = argc == 5 ? parse_number(argv[1], UINT16_MAX) : 0, count = argc == 5 ? parse_number(argv[2], CONNECTIONS_MAX) : 0;
+    uint64_t port = argc == 5 ? parse_number(argv[1], UINT16_MAX) : 0,
+             count = argc == 5 ? parse_number(argv[2], CONNECTIONS_MAX) : 0;
     uint64_t depth = argc == 5 ? parse_number(argv[3], DEPTH_MAX) : 0;
     double seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
     if (!port || !count || !depth || !(seconds > 0 && seconds < 3600)) {
@@ -187,7 +193,7 @@ int main(int argc, char **argv)
         open_connection(&connections[i], (uint16_t)port, depth);
     (void)run(count, clock_mono_ns() + WARM_UP_NS);
     uint64_t begin_ns = clock_mono_ns(), done = run(count, begin_ns + (uint64_t)(seconds * 1e9));
-    printf("{\"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n", (double)done / ((double)(clock_mono_ns() - begin_ns) / 1e9),
-           histogram_percentile(&latency, 50));
+    printf("{\"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n",
+           (double)done / ((double)(clock_mono_ns() - begin_ns) / 1e9), histogram_percentile(&latency, 50));
     return 0;
 }

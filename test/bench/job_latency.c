@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: job_latency SECONDS [PORT [together]]
  *
- * Fetches and acknowledges jobs one at a time, as a worker does: with mcomp_jobs_next() on the grid of $MCOMP_CONFIG, or with blocking LMOVE and LREM
- * calls to Redis on PORT. "together" pipelines the LREM of one job with the LMOVE of the next. A new job is enqueued, untimed, before each fetch.
- * Prints the median time per job in ns. */
+ * Fetches and acknowledges jobs one at a time, as a worker does: with mcomp_jobs_next() on the grid of $MCOMP_CONFIG,
+ * or with blocking LMOVE and LREM calls to Redis on PORT. "together" pipelines the LREM of one job with the LMOVE of
+ * the next. A new job is enqueued, untimed, before each fetch. Prints the median time per job in ns. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -59,7 +59,8 @@ static void do_job(void)
 
 static void connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     redis = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (redis < 0 || connect(redis, (const struct sockaddr *)&address, sizeof address) != 0 ||
         setsockopt(redis, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
@@ -71,7 +72,8 @@ static void call_redis(const char *command, char kind)
 {
     char reply[REPLY_BYTES];
     size_t bytes = strlen(command);
-    if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes || recv(redis, reply, sizeof reply, 0) < 4 || reply[0] != kind || reply[1] == '-')
+    if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes || recv(redis, reply, sizeof reply, 0) < 4 ||
+        reply[0] != kind || reply[1] == '-')
         fail("that is not the answer that was expected of Redis");
 }
 
@@ -86,7 +88,8 @@ static void redis_move(void)
 {
     char command[REPLY_BYTES];
     call_redis("*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", '$');
-    snprintf(command, sizeof command, "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n", strlen(text), text);
+    snprintf(command, sizeof command, "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n", strlen(text),
+             text);
     call_redis(command, ':');
 }
 
@@ -94,8 +97,10 @@ static void redis_move(void)
 static void redis_move_pipelined(void)
 {
     char command[REPLY_BYTES], reply[REPLY_BYTES];
-    snprintf(command, sizeof command, "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n"
-                                      "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", strlen(text), text);
+    snprintf(command, sizeof command,
+             "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n"
+             "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n",
+             strlen(text), text);
     size_t bytes = strlen(command), expected = strlen(text) + strlen(":1\r\n$100\r\n\r\n"), got = 0;
     if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes)
         fail("Redis does not take the commands");

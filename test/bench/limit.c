@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: limit read|write SIZE CONNECTIONS DEPTH THREADS NODES SECONDS [SPAN]
  *
- * Measures the request rate that this machine's sockets can carry. Frames the size of a read or write of SIZE bytes are exchanged over TCP without being
- * parsed, DEPTH in flight per connection. The options match `mcomp bench`: CONNECTIONS to each of NODES processes, and THREADS in the client and in each
- * node. A thread with one connection blocks in recv; others use epoll, which is faster on two cores than more threads. Prints one
- * JSON object.
+ * Measures the request rate that this machine's sockets can carry. Frames the size of a read or write of SIZE bytes are
+ * exchanged over TCP without being parsed, DEPTH in flight per connection. The options match `mcomp bench`: CONNECTIONS
+ * to each of NODES processes, and THREADS in the client and in each node. A thread with one connection blocks in recv;
+ * others use epoll, which is faster on two cores than more threads. Prints one JSON object.
  *
- * With SPAN, each node has that many bytes of memory, and moves the data of each request from or to a random place in it. */
+ * With SPAN, each node has that many bytes of memory, and moves the data of each request from or to a random place in
+ * it. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -35,8 +36,10 @@
 #define THREADS_MAX 64u
 #define HUGE_PAGE_BYTES (2u << 20)
 #define CACHE_LINE_BYTES 64u
-#define PREFETCHED 32u       /* requests whose memory is on its way */
-#define DIRECT_BYTES 1024u   /* From this size on, the kernel moves data straight between socket and memory. Below it, a copy is cheaper than an iovec. */
+#define PREFETCHED 32u /* requests whose memory is on its way */
+/* From this size on, the kernel moves data straight between socket and memory. Below it, a copy is cheaper than an
+ * iovec. */
+#define DIRECT_BYTES 1024u
 #define VECTORS 128u
 
 /** One end of a connection. It sends `out` bytes for every `in` bytes received. */
@@ -110,11 +113,13 @@ static void copy_data(struct worker *end, char *buffer, size_t frames)
                 __builtin_prefetch(places[i] + at);
         }
         for (size_t i = 0; i < count; i++)
-            memcpy(end->memory.write ? places[i] : buffer + i * size, end->memory.write ? buffer + i * size : places[i], size);
+            memcpy(end->memory.write ? places[i] : buffer + i * size, end->memory.write ? buffer + i * size : places[i],
+                   size);
     }
 }
 
-/** Sends or receives up to `bytes` of a stream of frames, starting at `offset` in a frame. The headers are in `buffer`, and the data at random places. */
+/** Sends or receives up to `bytes` of a stream of frames, starting at `offset` in a frame. The headers are in `buffer`,
+ *  and the data at random places. */
 static ssize_t transfer_directly(struct worker *end, int fd, char *buffer, size_t offset, size_t bytes)
 {
     const size_t frame = end->memory.write ? end->in : end->out, header = frame - end->memory.size;
@@ -123,7 +128,8 @@ static ssize_t transfer_directly(struct worker *end, int fd, char *buffer, size_
     while (bytes > 0 && message.msg_iovlen < VECTORS) {
         size_t length = (offset < header ? header : frame) - offset;
         length = length < bytes ? length : bytes;
-        vectors[message.msg_iovlen++] = (struct iovec){offset < header ? buffer : draw_place(end) + (offset - header), length};
+        vectors[message.msg_iovlen++] =
+            (struct iovec){offset < header ? buffer : draw_place(end) + (offset - header), length};
         offset = (offset + length) % frame;
         bytes -= length;
     }
@@ -147,7 +153,8 @@ static bool serve(struct worker *end, struct connection *line)
 {
     static _Thread_local char buffer[BATCH_BYTES];
     const bool is_direct = end->memory.bytes && end->memory.size >= DIRECT_BYTES;
-    ssize_t n = is_direct && end->memory.write ? transfer_directly(end, line->fd, buffer, line->got, sizeof buffer) : recv(line->fd, buffer, sizeof buffer, 0);
+    ssize_t n = is_direct && end->memory.write ? transfer_directly(end, line->fd, buffer, line->got, sizeof buffer)
+                                               : recv(line->fd, buffer, sizeof buffer, 0);
     if (n <= 0)
         return n < 0 && errno == EINTR;
     line->got += (size_t)n;
@@ -171,7 +178,8 @@ static void *run(void *arg)
     }
     int loop = epoll_create1(EPOLL_CLOEXEC);
     for (unsigned i = 0; i < end->lines; i++)
-        if (epoll_ctl(loop, EPOLL_CTL_ADD, end->line[i].fd, &(struct epoll_event){.events = EPOLLIN, .data.ptr = &end->line[i]}) != 0)
+        if (epoll_ctl(loop, EPOLL_CTL_ADD, end->line[i].fd,
+                      &(struct epoll_event){.events = EPOLLIN, .data.ptr = &end->line[i]}) != 0)
             fail("epoll_ctl");
     for (unsigned open = end->lines; open > 0;) {
         struct epoll_event events[EVENTS];
@@ -189,10 +197,15 @@ static void *run(void *arg)
 }
 
 /** Assigns the connections to threads round-robin, and starts the threads. */
-static void start_workers(const struct load *load, struct worker *workers, const int *fds, unsigned count, size_t in, size_t out, struct memory memory)
+static void start_workers(const struct load *load, struct worker *workers, const int *fds, unsigned count, size_t in,
+                          size_t out, struct memory memory)
 {
     for (unsigned t = 0; t < load->threads; t++) {
-        workers[t] = (struct worker){.memory = memory, .random = t, .line = calloc((size_t)count + 1, sizeof *workers[t].line), .in = in, .out = out};
+        workers[t] = (struct worker){.memory = memory,
+                                     .random = t,
+                                     .line = calloc((size_t)count + 1, sizeof *workers[t].line),
+                                     .in = in,
+                                     .out = out};
         if (!workers[t].line)
             fail("calloc");
         for (unsigned i = t; i < count; i += load->threads)
@@ -238,7 +251,8 @@ static in_port_t start_node(const struct load *load)
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t address_bytes = sizeof address;
     int listening = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (listening < 0 || bind(listening, (struct sockaddr *)&address, sizeof address) != 0 || listen(listening, (int)load->connections) != 0 ||
+    if (listening < 0 || bind(listening, (struct sockaddr *)&address, sizeof address) != 0 ||
+        listen(listening, (int)load->connections) != 0 ||
         getsockname(listening, (struct sockaddr *)&address, &address_bytes) != 0)
         fail("listen");
     int ready[2]; /* the child closes it when it has its memory */
@@ -289,7 +303,8 @@ static double measure(const struct load *load)
     if (!fds)
         fail("calloc");
     for (unsigned i = 0; i < count; i += load->connections) {
-        struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = start_node(load)};
+        struct sockaddr_in address = {
+            .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = start_node(load)};
         for (unsigned j = i; j < i + load->connections; j++) {
             set_no_delay(fds[j] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
             if (connect(fds[j], (const struct sockaddr *)&address, sizeof address) != 0)
@@ -319,7 +334,8 @@ static void compute_frame_sizes(struct load *load)
     const uint8_t *request = load->write ? wire_put_write_header(frame, id, timeout_ms, address, load->size)
                                          : wire_put_read(frame, id, timeout_ms, address, load->size);
     load->request = (size_t)(request - frame) + (load->write ? load->size : 0);
-    const uint8_t *answer = load->write ? wire_put_write_result(frame, id) : wire_put_read_result_header(frame, id, load->size);
+    const uint8_t *answer =
+        load->write ? wire_put_write_result(frame, id) : wire_put_read_result_header(frame, id, load->size);
     load->answer = (size_t)(answer - frame) + (load->write ? 0 : load->size);
 }
 
@@ -341,13 +357,16 @@ int main(int argc, char **argv)
         known = load.span >= load.size && load.span / load.size <= UINT32_MAX;
     }
     if (!known || !(load.seconds > 0) || load.threads > THREADS_MAX || load.threads > load.connections) {
-        fprintf(stderr, "usage: limit read|write SIZE CONNECTIONS DEPTH THREADS NODES SECONDS [SPAN]\n"
-                        "at most %u threads, and not more than connections\n", THREADS_MAX);
+        fprintf(stderr,
+                "usage: limit read|write SIZE CONNECTIONS DEPTH THREADS NODES SECONDS [SPAN]\n"
+                "at most %u threads, and not more than connections\n",
+                THREADS_MAX);
         return 2;
     }
     compute_frame_sizes(&load);
     double rate = measure(&load);
-    printf("{\"request_bytes\": %zu, \"answer_bytes\": %zu, \"operations_per_second\": %.0f}\n", load.request, load.answer, rate);
+    printf("{\"request_bytes\": %zu, \"answer_bytes\": %zu, \"operations_per_second\": %.0f}\n", load.request,
+           load.answer, rate);
     for (unsigned i = 0; i < load.nodes; i++) {
         int status;
         if (wait(&status) < 0 || !WIFEXITED(status) || WEXITSTATUS(status) != 0)

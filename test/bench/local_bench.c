@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: local_bench MCOMP.CFG OBJECT SECONDS
  *
- * Measures 64-byte reads from node 0, whose memory is on this machine: with mcomp_read(), with mcomp_multi() in batches of GROUP, and with memcpy from the
- * same addresses. The addresses are random across the segment, or always the same cached 64 bytes. The methods alternate every few hundredths of a second,
- * so that changes in machine speed affect all of them. OBJECT is the node's segment in /dev/shm. Prints one JSON object with the median reads per second
- * of each method. */
+ * Measures 64-byte reads from node 0, whose memory is on this machine: with mcomp_read(), with mcomp_multi() in batches
+ * of GROUP, and with memcpy from the same addresses. The addresses are random across the segment, or always the same
+ * cached 64 bytes. The methods alternate every few hundredths of a second, so that changes in machine speed affect all
+ * of them. OBJECT is the node's segment in /dev/shm. Prints one JSON object with the median reads per second of each
+ * method. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -57,7 +58,8 @@ static __attribute__((noinline)) void read_batch(const struct read_target *targe
     uint8_t buffer[READ_BYTES];
     int failed = 0;
     for (unsigned i = 0; i < BATCH; i++)
-        failed |= mcomp_read(target->grid, next_address(random, target->count), buffer, sizeof buffer, TIMEOUT_MS, NULL);
+        failed |=
+            mcomp_read(target->grid, next_address(random, target->count), buffer, sizeof buffer, TIMEOUT_MS, NULL);
     if (failed)
         fail("a read failed");
 }
@@ -69,7 +71,8 @@ static __attribute__((noinline)) void gather_batch(const struct read_target *tar
     int failed = 0;
     for (unsigned done = 0; done < BATCH; done += GROUP) {
         for (unsigned i = 0; i < GROUP; i++)
-            ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, next_address(random, target->count), READ_BYTES, buffer[i]};
+            ranges[i] =
+                (struct mcomp_range){MCOMP_RANGE_READ, next_address(random, target->count), READ_BYTES, buffer[i]};
         failed |= mcomp_multi(target->grid, ranges, GROUP, TIMEOUT_MS, NULL);
     }
     if (failed)
@@ -157,7 +160,8 @@ int main(int argc, char **argv)
     struct mcomp_error error;
     struct read_target target = {0};
     uint8_t byte;
-    if (mcomp_open(&target.grid, argv[1], NULL, &error) != MCOMP_OK || mcomp_read(target.grid, 0, &byte, 1, TIMEOUT_MS, &error) != MCOMP_OK)
+    if (mcomp_open(&target.grid, argv[1], NULL, &error) != MCOMP_OK ||
+        mcomp_read(target.grid, 0, &byte, 1, TIMEOUT_MS, &error) != MCOMP_OK)
         fail(error.text);
     if (!mcomp_node_is_local(target.grid, 0))
         fail("node 0 is not local");

@@ -3,9 +3,10 @@
  *        locker redis PORT SCRIPT CLIENTS SECONDS
  *        locker pass CONFIG SECONDS
  *
- * mcomp, redis: each of CLIENTS threads repeatedly acquires and releases its own lock. Redis uses SET NX PX, and EVALSHA of SCRIPT, which deletes the key
- * if it has the given value. Prints one JSON object: pairs per second.
- * pass: two clients hand one lock back and forth. Prints the median time from one client's release to the other's acquisition. */
+ * mcomp, redis: each of CLIENTS threads repeatedly acquires and releases its own lock. Redis uses SET NX PX, and
+ * EVALSHA of SCRIPT, which deletes the key if it has the given value. Prints one JSON object: pairs per second.
+ * pass: two clients hand one lock back and forth. Prints the median time from one client's release to the other's
+ * acquisition. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -75,7 +76,8 @@ static void *use_mcomp(void *arg)
 
 static int connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
@@ -83,7 +85,8 @@ static int connect_to(uint16_t port)
     return fd;
 }
 
-/** Sends a command and checks the reply. Assumes that each reply fits in one packet and that no other request is in flight. */
+/** Sends a command and checks the reply. Assumes that each reply fits in one packet and that no other request is in
+ *  flight. */
 static void call_redis(int fd, const char *command, int length, const char *expected)
 {
     char in[64];
@@ -99,9 +102,12 @@ static void *use_redis(void *arg)
     struct client *client = arg;
     char set[256], unset[256];
     int fd = connect_to((uint16_t)strtoul(client->server, NULL, 10)), number = (int)client->number;
-    int set_bytes = snprintf(set, sizeof set, "*6\r\n$3\r\nSET\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n$2\r\nNX\r\n$2\r\nPX\r\n$5\r\n10000\r\n", number, number);
-    int unset_bytes = snprintf(unset, sizeof unset, "*5\r\n$7\r\nEVALSHA\r\n$40\r\n%s\r\n$1\r\n1\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n", client->script, number,
-                               number);
+    int set_bytes = snprintf(
+        set, sizeof set, "*6\r\n$3\r\nSET\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n$2\r\nNX\r\n$2\r\nPX\r\n$5\r\n10000\r\n",
+        number, number);
+    int unset_bytes = snprintf(unset, sizeof unset,
+                               "*5\r\n$7\r\nEVALSHA\r\n$40\r\n%s\r\n$1\r\n1\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n",
+                               client->script, number, number);
     for (; !atomic_load_explicit(&stopping, memory_order_relaxed); client->pairs++) {
         call_redis(fd, set, set_bytes, "+OK\r\n");
         call_redis(fd, unset, unset_bytes, ":1\r\n");
@@ -173,8 +179,11 @@ int main(int argc, char **argv)
     bool redis = strcmp(kind, "redis") == 0 && argc == 6, passing = strcmp(kind, "pass") == 0 && argc == 4;
     unsigned long count = passing ? 2 : argc > 4 ? strtoul(argv[argc - 2], NULL, 10) : 0;
     double seconds = argc > 3 ? strtod(argv[argc - 1], NULL) : 0;
-    if (!(redis || passing || (strcmp(kind, "mcomp") == 0 && argc == 5)) || count < 1 || count > CLIENTS_MAX || !(seconds > 0 && seconds < 3600)) {
-        fprintf(stderr, "usage: locker mcomp CONFIG CLIENTS SECONDS | redis PORT SCRIPT CLIENTS SECONDS | pass CONFIG SECONDS\n");
+    if (!(redis || passing || (strcmp(kind, "mcomp") == 0 && argc == 5)) || count < 1 || count > CLIENTS_MAX ||
+        !(seconds > 0 && seconds < 3600)) {
+        fprintf(
+            stderr,
+            "usage: locker mcomp CONFIG CLIENTS SECONDS | redis PORT SCRIPT CLIENTS SECONDS | pass CONFIG SECONDS\n");
         return 2;
     }
     for (unsigned long i = 0; i < count; i++)

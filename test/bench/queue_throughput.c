@@ -2,8 +2,8 @@
 /* usage: queue_throughput mcomp PROCESSES SECONDS
  *        queue_throughput redis PORT PROCESSES SECONDS
  *
- * Each process repeatedly enqueues, fetches and acknowledges a job, waiting for each reply. mcomp uses the queue "jobs" in the grid of $MCOMP_CONFIG.
- * redis uses LPUSH, LMOVE to a per-worker list, and LREM from that list.
+ * Each process repeatedly enqueues, fetches and acknowledges a job, waiting for each reply. mcomp uses the queue "jobs"
+ * in the grid of $MCOMP_CONFIG. redis uses LPUSH, LMOVE to a per-worker list, and LREM from that list.
  * Prints one JSON object: jobs, jobs per second, and client CPU time per job in microseconds. */
 #include <errno.h>
 #include <mcomp_jobs.h>
@@ -28,7 +28,7 @@
 static struct {
     _Atomic bool stopping;
     _Atomic uint64_t jobs; /* completed jobs */
-} * shared;
+} *shared;
 
 static _Noreturn void fail(const char *what, const char *reason)
 {
@@ -55,7 +55,8 @@ static void use_mcomp(void)
     check(mcomp_jobs_open(grid, "jobs", NULL, &jobs, MCOMP_TIMEOUT_DEFAULT, &error));
     while (!atomic_load(&shared->stopping)) {
         check(mcomp_jobs_put(jobs, mcomp_text("1"), 0, NULL, MCOMP_TIMEOUT_DEFAULT, &error));
-        check(mcomp_jobs_take(jobs, 0, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error)); /* a job is available, since each process fetches as many as it enqueues */
+        /* a job is available, since each process fetches as many as it enqueues */
+        check(mcomp_jobs_take(jobs, 0, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error));
         check(mcomp_jobs_done(jobs, &job, MCOMP_TIMEOUT_DEFAULT, &error));
         atomic_fetch_add(&shared->jobs, 1);
     }
@@ -68,7 +69,8 @@ static void use_mcomp(void)
 
 static int connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
@@ -84,7 +86,8 @@ static void call_redis(int fd, FILE *in, const char *command, int lines)
     if (send(fd, command, length, MSG_NOSIGNAL) != (ssize_t)length)
         fail("send", strerror(errno));
     for (int i = 0; i < lines; i++)
-        if (!fgets(line, sizeof line, in) || line[0] == '-' || strcmp(line, "$-1\r\n") == 0 || strcmp(line, ":0\r\n") == 0)
+        if (!fgets(line, sizeof line, in) || line[0] == '-' || strcmp(line, "$-1\r\n") == 0 ||
+            strcmp(line, ":0\r\n") == 0)
             fail("Redis", "that is not the expected answer");
 }
 
@@ -96,7 +99,8 @@ static void use_redis(uint16_t port)
     FILE *in = fdopen(fd, "r");
     if (!in)
         fail("fdopen", strerror(errno));
-    snprintf(move, sizeof move, "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$10\r\n%010d\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", (int)getpid());
+    snprintf(move, sizeof move, "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$10\r\n%010d\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n",
+             (int)getpid());
     snprintf(removal, sizeof removal, "*4\r\n$4\r\nLREM\r\n$10\r\n%010d\r\n$1\r\n1\r\n$1\r\n1\r\n", (int)getpid());
     while (!atomic_load(&shared->stopping)) {
         call_redis(fd, in, push, 1);
@@ -121,7 +125,8 @@ int main(int argc, char **argv)
     bool redis = argc == 5 && strcmp(argv[1], "redis") == 0;
     unsigned long count = argc > 3 ? strtoul(argv[argc - 2], NULL, 10) : 0;
     double seconds = argc > 3 ? strtod(argv[argc - 1], NULL) : 0;
-    if (!(redis || (argc == 4 && strcmp(argv[1], "mcomp") == 0)) || count < 1 || count > PROCESSES_MAX || !(seconds > 0 && seconds < 3600)) {
+    if (!(redis || (argc == 4 && strcmp(argv[1], "mcomp") == 0)) || count < 1 || count > PROCESSES_MAX ||
+        !(seconds > 0 && seconds < 3600)) {
         fprintf(stderr, "usage: queue_throughput mcomp PROCESSES SECONDS | redis PORT PROCESSES SECONDS\n");
         return 2;
     }
@@ -143,7 +148,8 @@ int main(int argc, char **argv)
             use_mcomp();
         return 0;
     }
-    (void)sigtimedwait(&none, NULL, &(struct timespec){(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)});
+    (void)sigtimedwait(&none, NULL,
+                       &(struct timespec){(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)});
     atomic_store(&shared->stopping, true);
     for (int status; wait(&status) > 0;)
         if (status != 0)
@@ -152,6 +158,7 @@ int main(int argc, char **argv)
     getrusage(RUSAGE_CHILDREN, &used);
     double jobs = (double)shared->jobs, cpu_us = (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) * 1e6;
     cpu_us += (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
-    printf("{\"jobs\": %.0f, \"jobs_per_second\": %.1f, \"client_us\": %.3f}\n", jobs, jobs / (now_s() - begin_s), cpu_us / jobs);
+    printf("{\"jobs\": %.0f, \"jobs_per_second\": %.1f, \"client_us\": %.3f}\n", jobs, jobs / (now_s() - begin_s),
+           cpu_us / jobs);
     return 0;
 }

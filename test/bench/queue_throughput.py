@@ -3,6 +3,7 @@
        queue_throughput.py redis PORT PROCESSES SECONDS
 
 The Python version of queue_throughput.c. It compares mcomp with redis-py."""
+
 from __future__ import annotations
 
 import json
@@ -19,22 +20,26 @@ sys.path += [tool("redis-py"), os.path.join(TOP, "clients", "python")]
 
 def use_mcomp() -> Cycle:
     import mcomp
+
     jobs = mcomp.Grid().jobs("jobs")
 
     def cycle() -> None:
         jobs.put(1)
         job = jobs.take()
         assert job is not None and job.done()
+
     return cycle
 
 
 def use_redis(port: int) -> Cycle:
     import redis
+
     client, processing = redis.Redis(port=port), f"doing.{os.getpid()}"
 
     def cycle() -> None:
         client.lpush("jobs", 1)
         assert client.lrem(processing, 1, client.lmove("jobs", processing, "RIGHT", "LEFT")) == 1
+
     return cycle
 
 

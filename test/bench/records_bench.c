@@ -25,7 +25,8 @@ static void open_keys(struct record_layer *records)
 
 static void measure(size_t bytes)
 {
-    static uint8_t data[RECORD_BYTES], sealed[RECORD_BYTES + RECORD_OVERHEAD_BYTES], opened[RECORD_BYTES + RECORD_OVERHEAD_BYTES];
+    static uint8_t data[RECORD_BYTES], sealed[RECORD_BYTES + RECORD_OVERHEAD_BYTES],
+        opened[RECORD_BYTES + RECORD_OVERHEAD_BYTES];
     struct record_layer *records = calloc(1, sizeof *records);
     if (!records)
         abort();
@@ -41,7 +42,8 @@ static void measure(size_t bytes)
         seal_ns = ns < seal_ns ? ns : seal_ns;
         begin_ns = clock_mono_ns();
         for (unsigned i = 0; i < count; i++) {
-            records->in.records = records->out.records - 1; /* rewinds the sequence number, so that the last record can be opened again */
+            /* rewinds the sequence number, so that the last record can be opened again */
+            records->in.records = records->out.records - 1;
             if (records_unseal(records, sealed, length, opened, &got) != RECORD_DATA)
                 abort();
         }

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: replicated PORT CONNECTIONS DEPTH SECONDS [waitaof]
  *
- * Measures replicated writes to Redis. Each connection pipelines DEPTH SETs of 64 bytes and one WAIT 1, and sends the next batch once all replies have
- * arrived. After a warm-up of 0.2 s, counts the writes acknowledged within SECONDS, and prints one JSON
- * object with the median latency of a batch. With `waitaof`, it sends WAITAOF 1 1 instead, which also waits for both disks. It
- * does so after the replies to the SETs: in the same packet, the replica is asked before it has synced, and answers again only up to a second later. */
+ * Measures replicated writes to Redis. Each connection pipelines DEPTH SETs of 64 bytes and one WAIT 1, and sends the
+ * next batch once all replies have arrived. After a warm-up of 0.2 s, counts the writes acknowledged within SECONDS,
+ * and prints one JSON object with the median latency of a batch. With `waitaof`, it sends WAITAOF 1 1 instead, which
+ * also waits for both disks. It does so after the replies to the SETs: in the same packet, the replica is asked before
+ * it has synced, and answers again only up to a second later. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -26,7 +27,8 @@
 
 /* All writes go to one key, as those of redis-benchmark do. */
 #define EIGHT "01234567"
-#define WRITE "*3\r\n$3\r\nSET\r\n$16\r\nkey:__rand_int__\r\n$64\r\n" EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT "\r\n"
+#define WRITE \
+    "*3\r\n$3\r\nSET\r\n$16\r\nkey:__rand_int__\r\n$64\r\n" EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT "\r\n"
 #define WRITTEN "+OK\r\n"
 #define WAIT "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
 #define WAITED ":1\r\n"
@@ -40,10 +42,12 @@ struct connection {
 };
 
 static struct connection connections[CONNECTIONS_MAX];
-static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT_AOF], replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED_AOF];
+static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT_AOF],
+    replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED_AOF];
 static struct histogram latency;
 static size_t requests_bytes, replies_bytes;
-static size_t late_request_bytes, late_reply_bytes; /* length of the WAITAOF at the end of `requests`, and of its reply; 0 with WAIT */
+/* length of the WAITAOF at the end of `requests`, and of its reply; 0 with WAIT */
+static size_t late_request_bytes, late_reply_bytes;
 
 static _Noreturn void fail(const char *what, const char *reason)
 {
@@ -73,7 +77,8 @@ static void build_batch(uint64_t depth, bool waits_for_disks)
 
 static int connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
@@ -145,7 +150,8 @@ int main(int argc, char **argv)
 {
     bool waits_for_disks = argc == 6 && strcmp(argv[5], "waitaof") == 0;
     argc -= waits_for_disks;
-    uint64_t port = argc == 5 ? number(argv[1], UINT16_MAX) : 0, count = argc == 5 ? number(argv[2], CONNECTIONS_MAX) : 0;
+    uint64_t port = argc == 5 ? number(argv[1], UINT16_MAX) : 0,
+             count = argc == 5 ? number(argv[2], CONNECTIONS_MAX) : 0;
     uint64_t depth = argc == 5 ? number(argv[3], DEPTH_MAX) : 0;
     double seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
     if (!port || !count || !depth || !(seconds > 0 && seconds < 3600)) {

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Redis failover: a master, a replica and three sentinels, as if on three machines, and clients that measure the outage."""
+"""Redis failover: a master, a replica and three sentinels, as if on three machines, and clients that measure the
+outage."""
+
 from __future__ import annotations
 
 import contextlib
@@ -22,7 +24,7 @@ from lib.waiting import idle, wait_until  # noqa: E402
 SILENT_MS = 1000  # time until a sentinel considers a server down; matches the timeout of mcomp's council leader
 NAME = "mcomp"
 SENTINELS = 3
-REPLY_TIMEOUT_S = 0.4    # time until a client asks for the current master, as in mcomp's client
+REPLY_TIMEOUT_S = 0.4  # time until a client asks for the current master, as in mcomp's client
 PAUSE_S = 0.001
 
 
@@ -43,10 +45,15 @@ class Replicated:
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
-            self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-"))  # the initial sync goes through a file
+            # the initial sync goes through a file
+            self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-"))
             self.master = stack.enter_context(Redis("--dir", self.folder))
-            self.replica = stack.enter_context(Redis("--dir", self.folder, "--replicaof", "127.0.0.1", str(self.master.port.number)))
-            wait_until(lambda: "master_link_status:up" in self.replica.say("INFO", "replication"), READY_S, "Redis's replica")
+            self.replica = stack.enter_context(
+                Redis("--dir", self.folder, "--replicaof", "127.0.0.1", str(self.master.port.number))
+            )
+            wait_until(
+                lambda: "master_link_status:up" in self.replica.say("INFO", "replication"), READY_S, "Redis's replica"
+            )
             self.stack = stack.pop_all()
         return self
 
@@ -62,10 +69,24 @@ class Synced:
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
+
             def start(*options: str) -> Redis:
                 directory = stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))
-                return stack.enter_context(Redis("--dir", directory, "--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0",
-                                                 *options, program=self.program))
+                return stack.enter_context(
+                    Redis(
+                        "--dir",
+                        directory,
+                        "--appendonly",
+                        "yes",
+                        "--appendfsync",
+                        "always",
+                        "--repl-diskless-sync-delay",
+                        "0",
+                        *options,
+                        program=self.program,
+                    )
+                )
+
             self.master = start()
             replica = start("--replicaof", "127.0.0.1", str(self.master.port.number))
             wait_until(lambda: "master_link_status:up" in replica.say("INFO", "replication"), READY_S, "the replica")
@@ -78,12 +99,20 @@ class Synced:
 
     def measure(self, field: str, connections: int, depth: int, seconds: float) -> float:
         """Runs replicated.c. Without WAITAOF, nothing promises that the replica has synced."""
-        words = [tool("replicated"), str(self.master.port.number), str(connections), str(depth), str(seconds), *(["waitaof"] if self.has_waitaof else [])]
+        words = [
+            tool("replicated"),
+            str(self.master.port.number),
+            str(connections),
+            str(depth),
+            str(seconds),
+            *(["waitaof"] if self.has_waitaof else []),
+        ]
         return float(json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True).stdout)[field])
 
 
 class Sentinels(Replicated):
-    """Redis with sentinels on three simulated machines. Each has a sentinel; machine 0 also has the master, and machine 1 the replica."""
+    """Redis with sentinels on three simulated machines. Each has a sentinel; machine 0 also has the master, and machine
+    1 the replica."""
 
     def __enter__(self) -> Self:
         super().__enter__()
@@ -92,7 +121,9 @@ class Sentinels(Replicated):
             self.sentinels = [self._start(port.number) for port in self.ports]
             self.stack.callback(self._end)
             for port in self.ports:
-                wait_until(lambda port=port: self._has_discovered_all(port.number), READY_S, "the sentinels to know each other")
+                wait_until(
+                    lambda port=port: self._has_discovered_all(port.number), READY_S, "the sentinels to know each other"
+                )
         except BaseException:
             self.stack.close()
             raise
@@ -105,16 +136,25 @@ class Sentinels(Replicated):
     def _start(self, port: int) -> subprocess.Popen[bytes]:
         path = os.path.join(self.folder, f"sentinel-{port}.conf")
         with open(path, "w", encoding="utf-8") as file:
-            file.write(f"port {port}\nbind 127.0.0.1\ndir {self.folder}\nsentinel monitor {NAME} 127.0.0.1 {self.master.port.number} 2\n"
-                       f"sentinel down-after-milliseconds {NAME} {SILENT_MS}\nsentinel failover-timeout {NAME} 10000\n")
-        return subprocess.Popen(["redis-sentinel", path, "--sentinel"], executable=redis_server(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+            file.write(
+                f"port {port}\nbind 127.0.0.1\ndir {self.folder}\nsentinel monitor {NAME} 127.0.0.1 {self.master.port.number} 2\n"
+                f"sentinel down-after-milliseconds {NAME} {SILENT_MS}\nsentinel failover-timeout {NAME} 10000\n"
+            )
+        return subprocess.Popen(
+            ["redis-sentinel", path, "--sentinel"],
+            executable=redis_server(),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+        )
 
     def _has_discovered_all(self, port: int) -> bool:
         try:
             reply = query(port, "SENTINEL", "MASTER", NAME).split("\r\n")
         except OSError:
             return False
-        return {"num-slaves": "1", "num-other-sentinels": str(SENTINELS - 1)}.items() <= dict(zip(reply[2::4], reply[4::4])).items()
+        return {"num-slaves": "1", "num-other-sentinels": str(SENTINELS - 1)}.items() <= dict(
+            zip(reply[2::4], reply[4::4])
+        ).items()
 
     def _end(self) -> None:
         for process in self.sentinels:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp cert: creating, renewing and checking a grid's certificates."""
+
 from __future__ import annotations
 
 import json
@@ -36,7 +37,9 @@ class Certificates(unittest.TestCase):
         (self.folder / "mcomp.cfg").write_text(text, encoding="utf-8")
 
     def cert(self, *arguments: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        done = run("cert", *arguments, cwd=self.folder, env={"HOME": str(self.folder / "home"), "XDG_CONFIG_HOME": None})
+        done = run(
+            "cert", *arguments, cwd=self.folder, env={"HOME": str(self.folder / "home"), "XDG_CONFIG_HOME": None}
+        )
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done
 
@@ -44,7 +47,9 @@ class Certificates(unittest.TestCase):
         return {one["who"]: one for one in json.loads(self.cert("list", "--json").stdout)}
 
     def files(self) -> dict[str, bytes]:
-        return {str(path.relative_to(self.folder)): path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
+        return {
+            str(path.relative_to(self.folder)): path.read_bytes() for path in self.folder.rglob("*") if path.is_file()
+        }
 
     def test_init_node_and_admin_create_all_files(self) -> None:
         self.cert("init")
@@ -53,7 +58,10 @@ class Certificates(unittest.TestCase):
         found = self.list()
         self.assertEqual(list(found), ["authority", "node 0", "node 1", "node 2", "admin root"])
         self.assertEqual([one["problem"] for one in found.values()], [""] * 5)
-        self.assertEqual([one["names"] for one in found.values()], ["", "g.mcomp,a.example", "g.mcomp,192.0.2.1", "g.mcomp,2001:db8::1", ""])
+        self.assertEqual(
+            [one["names"] for one in found.values()],
+            ["", "g.mcomp,a.example", "g.mcomp,192.0.2.1", "g.mcomp,2001:db8::1", ""],
+        )
         self.assertEqual(found["admin root"]["file"], str(self.folder / "home/.config/mcomp/g.crt"))
         for name in self.files():
             if name.endswith(".key"):
@@ -68,12 +76,29 @@ class Certificates(unittest.TestCase):
         self.cert("node", "1", "--name", "b.example,10.0.0.1,::1")
         self.cert("user", "ana")
         for name, purpose in (("node-1", "sslserver"), ("node-1", "sslclient"), ("user-ana", "sslclient")):
-            done = subprocess.run(["openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile", "tls/ca.crt", f"tls/{name}.crt"], cwd=self.folder,
-                                  capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                ["openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile", "tls/ca.crt", f"tls/{name}.crt"],
+                cwd=self.folder,
+                capture_output=True,
+                text=True,
+                check=False,
+            )
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-        text = subprocess.run(["openssl", "x509", "-in", "tls/node-1.crt", "-noout", "-ext", "subjectAltName"], cwd=self.folder, capture_output=True,
-                              text=True, check=True).stdout
-        for word in ("URI:mcomp://g/node/1", "DNS:g.mcomp", "IP Address:192.0.2.1", "DNS:b.example", "IP Address:10.0.0.1", "IP Address:0:0:0:0:0:0:0:1"):
+        text = subprocess.run(
+            ["openssl", "x509", "-in", "tls/node-1.crt", "-noout", "-ext", "subjectAltName"],
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            check=True,
+        ).stdout
+        for word in (
+            "URI:mcomp://g/node/1",
+            "DNS:g.mcomp",
+            "IP Address:192.0.2.1",
+            "DNS:b.example",
+            "IP Address:10.0.0.1",
+            "IP Address:0:0:0:0:0:0:0:1",
+        ):
             self.assertIn(word, text)
 
     def test_nothing_is_overwritten_without_replace(self) -> None:
@@ -91,7 +116,10 @@ class Certificates(unittest.TestCase):
         self.cert("user", "ana", code=1)
         self.assertEqual(self.files(), {name: text for name, text in before.items() if name != "tls/user-ana.crt"})
         self.cert("user", "ana", "--replace")
-        self.assertEqual({name for name, text in self.files().items() if before[name] != text}, {"tls/user-ana.crt", "tls/user-ana.key"})
+        self.assertEqual(
+            {name for name, text in self.files().items() if before[name] != text},
+            {"tls/user-ana.crt", "tls/user-ana.key"},
+        )
         self.assertEqual(self.list()["user ana"]["problem"], "")
 
     def test_replace_reports_the_old_serial_number(self) -> None:
@@ -111,15 +139,23 @@ class Certificates(unittest.TestCase):
         old, before = self.list(), self.files()
         os.rename(self.folder / "tls/user-ana.key", self.folder / "elsewhere")
         self.cert("renew")
-        self.assertEqual([user for user, one in self.list().items() if one["serial"] != old[user]["serial"]], ["user ana"])
+        self.assertEqual(
+            [user for user, one in self.list().items() if one["serial"] != old[user]["serial"]], ["user ana"]
+        )
         os.rename(self.folder / "elsewhere", self.folder / "tls/user-ana.key")
         self.assertGreater(self.list()["user ana"]["not_after"], old["user ana"]["not_after"])
         self.cert("renew", "node-1")
         self.cert("renew", "ca")
         new = self.list()
         self.assertEqual([one["problem"] for one in new.values()], [""] * 5)
-        self.assertEqual([user for user, one in new.items() if one["serial"] != old[user]["serial"]], ["authority", "node 1", "user ana"])
-        self.assertEqual({name for name, text in self.files().items() if before[name] != text}, {"tls/ca.crt", "tls/node-1.crt", "tls/user-ana.crt"})
+        self.assertEqual(
+            [user for user, one in new.items() if one["serial"] != old[user]["serial"]],
+            ["authority", "node 1", "user ana"],
+        )
+        self.assertEqual(
+            {name for name, text in self.files().items() if before[name] != text},
+            {"tls/ca.crt", "tls/node-1.crt", "tls/user-ana.crt"},
+        )
         self.cert("renew", "user-bo", code=1)
         self.cert("renew", "--all")
         self.assertFalse({one["serial"] for one in self.list().values()} & {one["serial"] for one in new.values()})
@@ -156,17 +192,40 @@ class Certificates(unittest.TestCase):
     def test_invalid_names(self) -> None:
         self.assertIn("mcomp cert init", self.cert("node", code=1).stderr)
         self.cert("init")
-        for arguments in (("node", "3"), ("node", "-1"), ("node", "x"), ("user", "a/b"), ("user", ".a"), ("user", "a" * 65), ("admin", ""), ("user", "a b"),
-                          ("node", "0", "--name", "a,,b"), ("node", "0", "--name", "a b"), ("node", "0", "--name", "")):
+        for arguments in (
+            ("node", "3"),
+            ("node", "-1"),
+            ("node", "x"),
+            ("user", "a/b"),
+            ("user", ".a"),
+            ("user", "a" * 65),
+            ("admin", ""),
+            ("user", "a b"),
+            ("node", "0", "--name", "a,,b"),
+            ("node", "0", "--name", "a b"),
+            ("node", "0", "--name", ""),
+        ):
             self.cert(*arguments, code=1)
         self.assertEqual(set(self.files()), {"mcomp.cfg", "tls/ca.crt", "tls/ca.key"})
 
     def test_paths_of_the_configuration(self) -> None:
-        self.write(CONFIG.replace("security { }", f'security {{ ca = "new/folder/our ca.pem" cert = c/%n.pem key = "{self.folder}/k%n" }}'))
+        self.write(
+            CONFIG.replace(
+                "security { }", f'security {{ ca = "new/folder/our ca.pem" cert = c/%n.pem key = "{self.folder}/k%n" }}'
+            )
+        )
         self.cert("init")
         self.cert("node")
-        self.assertEqual(set(self.files()), {"mcomp.cfg", "new/folder/our ca.pem", "new/folder/our ca.key", *(f"c/{i}.pem" for i in range(3)),
-                                             *(f"k{i}" for i in range(3))})
+        self.assertEqual(
+            set(self.files()),
+            {
+                "mcomp.cfg",
+                "new/folder/our ca.pem",
+                "new/folder/our ca.key",
+                *(f"c/{i}.pem" for i in range(3)),
+                *(f"k{i}" for i in range(3)),
+            },
+        )
         self.assertEqual(list(self.list()), ["authority", "node 0", "node 1", "node 2"])
 
     def test_output_suggests_the_next_step(self) -> None:
@@ -181,13 +240,20 @@ class OnAGrid(unittest.TestCase):
     def test_three_commands_secure_a_grid(self) -> None:
         with Grid(nodes=3, tls=False, start=False) as grid:
             grid.write_config(security=" ", **{'user "ana"': 'read = all  write = "0..4KiB"'})
-            home = {"HOME": grid.path("home"), "XDG_CONFIG_HOME": None, "MCOMP_CERT": None, "MCOMP_KEY": None, "MCOMP_CA": None}
+            home = {
+                "HOME": grid.path("home"),
+                "XDG_CONFIG_HOME": None,
+                "MCOMP_CERT": None,
+                "MCOMP_KEY": None,
+                "MCOMP_CA": None,
+            }
             for command in (("init",), ("node",), ("admin", "root", "--mine")):
                 self.assertEqual(run("cert", *command, config=grid.config, env=home).returncode, 0)
             grid.start()
             done = run("status", config=grid.config, env=home)
             self.assertIn("3 of 3 nodes up", done.stdout)
-            self.assertRegex(done.stdout, r"(?m)^admin root +[1-9]\d* +127\.0\.0\.1$")  # the count includes connections that are still closing
+            # the count includes connections that are still closing
+            self.assertRegex(done.stdout, r"(?m)^admin root +[1-9]\d* +127\.0\.0\.1$")
             self.assertEqual(run("cert", "user", "ana", config=grid.config, env=home).returncode, 0)
             ana = {**home, "MCOMP_CERT": grid.path("tls/user-ana.crt"), "MCOMP_KEY": grid.path("tls/user-ana.key")}
             for address, code in ((0, 0), (4096, 1)):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp config check, and how other commands read the configuration."""
+
 import json
 import os
 import re
@@ -27,7 +28,9 @@ class Check(unittest.TestCase):
         return path
 
     def test_json_has_every_setting_of_the_text_output(self):
-        path = self.write(GOOD + "snapshot { compression = zstd takeover = 90s } oplog { reads = on } server { inline_max = 512 }")
+        path = self.write(
+            GOOD + "snapshot { compression = zstd takeover = 90s } oplog { reads = on } server { inline_max = 512 }"
+        )
         settings = json.loads(run("--json", "config", "check", path).stdout)
         text = run("config", "check", path).stdout
         self.assertRegex(text, r"(?m)^server\.inline_max +512 B$")
@@ -37,7 +40,10 @@ class Check(unittest.TestCase):
             section, _, key = name.rpartition(".")
             inside = settings[section] if section else settings
             self.assertTrue({key, key + "_ns"} & inside.keys(), name)
-        self.assertEqual((settings["snapshot"]["compression"], settings["snapshot"]["takeover_ns"], settings["oplog"]["reads"]), ("zstd", 90 * 10**9, True))
+        self.assertEqual(
+            (settings["snapshot"]["compression"], settings["snapshot"]["takeover_ns"], settings["oplog"]["reads"]),
+            ("zstd", 90 * 10**9, True),
+        )
 
     def test_a_file_for_an_earlier_version(self):
         path = self.write("state = x\n" + GOOD + "server { workers = 3 } # comment")
@@ -47,7 +53,10 @@ class Check(unittest.TestCase):
         self.assertNotIn("comment", done.stdout)
         old = json.loads(run("--json", "config", "check", self.write(done.stdout, "old.cfg")).stdout)
         self.assertEqual((old["grid"], old["segment_size"], old["server"]["workers"]), ("g", 1 << 20, 3))
-        self.assertEqual(json.loads(run("--json", "config", "check", "--for", "0.1.0", path).stdout), {"valid": True, "text": done.stdout})
+        self.assertEqual(
+            json.loads(run("--json", "config", "check", "--for", "0.1.0", path).stdout),
+            {"valid": True, "text": done.stdout},
+        )
         self.assertIn("\nstate = ", "\n" + run("config", "check", "--for", "0.2", path).stdout)
         self.assertEqual(run("config", "check", "--for", "0.1", self.write("nodes = 0", "wrong.cfg")).returncode, 1)
         tab = self.write(GOOD + 'snapshot { directory = "a\tb" }', "tab.cfg")
@@ -61,7 +70,7 @@ class Check(unittest.TestCase):
         done = run("config", "check", path)
         self.assertEqual(done.returncode, 0)
         self.assertIn("warning: node 0 has address = 10.0.0.4:1 and snapshot_address = 10.0.0.1:2", done.stderr)
-        warning, = json.loads(run("--json", "config", "check", path).stdout)["warnings"]
+        (warning,) = json.loads(run("--json", "config", "check", path).stdout)["warnings"]
         self.assertIn(warning, done.stderr)
         self.assertEqual(json.loads(run("--json", "config", "check", self.write(GOOD)).stdout)["warnings"], [])
 
@@ -87,7 +96,8 @@ class OnAGrid(unittest.TestCase):
             self.assertRegex(done.stdout, r"(?m)^BAD +configuration +no server would start with this: .*user")
 
     def test_path_that_only_version_0_1_accepted(self):
-        """With such a path, servers still start and log the path that they use. `config check` rejects it, so that it gets corrected."""
+        """With such a path, servers still start and log the path that they use. `config check` rejects it, so that it
+        gets corrected."""
         with Grid(snapd=True, snapshot='interval = 0 directory = "~/snapshots"') as grid:
             for daemon in (grid.servers[0], grid.snapds[0]):
                 self.assertIn("snapshot.directory is " + grid.path("~/snapshots"), daemon.log())

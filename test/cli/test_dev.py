@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp dev: the grid works, keeps its data if asked to, and leaves nothing behind however it stops."""
+
 import glob
 import itertools
 import json
@@ -39,9 +40,15 @@ class Dev:
 
     def __init__(self, test, *options, launcher=(), executable=None):
         self.errors = test.enterContext(tempfile.NamedTemporaryFile())  # noqa: SIM115
-        self.process = subprocess.Popen([*launcher, executable or program("mcomp"), "dev", *map(str, options)], stdin=subprocess.DEVNULL,
-                                        stdout=subprocess.PIPE, stderr=self.errors, text=True, env=environment(TMPDIR=test.temporary),
-                                        start_new_session=True)
+        self.process = subprocess.Popen(
+            [*launcher, executable or program("mcomp"), "dev", *map(str, options)],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=self.errors,
+            text=True,
+            env=environment(TMPDIR=test.temporary),
+            start_new_session=True,
+        )
         test.addCleanup(self.process.stdout.close)
         test.addCleanup(self.stop)
         if "--json" in options:
@@ -55,7 +62,9 @@ class Dev:
 
     def call(self, *arguments):
         """Runs a command with nothing but the connection string."""
-        return run(*arguments, env={"MCOMP_URL": f"{self.ready['url']}?timeout={PATIENCE}&connect_timeout={PATIENCE}"}, cwd="/")
+        return run(
+            *arguments, env={"MCOMP_URL": f"{self.ready['url']}?timeout={PATIENCE}&connect_timeout={PATIENCE}"}, cwd="/"
+        )
 
     def stop(self, number=signal.SIGTERM):
         self.process.send_signal(number)
@@ -88,7 +97,8 @@ class DevCase(unittest.TestCase):
         return done.stdout
 
     def check_health(self, dev):
-        """Returns the report of `mcomp doctor`. A stall costs a node its second copy for a while, which the command reports as a problem."""
+        """Returns the report of `mcomp doctor`. A stall costs a node its second copy for a while, which the command
+        reports as a problem."""
         if dev.ready["copies"] == 1:
             return self.output(dev, "doctor")
         return wait_until(lambda: (done := dev.call("doctor")).returncode == 0 and done.stdout, what="a healthy grid")
@@ -118,13 +128,17 @@ class Running(DevCase):
         banner = "".join(itertools.takewhile(lambda line: "Ctrl-C" not in line, dev.process.stdout))
         url = re.search(r"export MCOMP_URL=(\S+)", banner).group(1)
         commands = [shlex.split(line) for line in re.findall(r"^  mcomp (.*)", banner, re.M)]
-        self.assertEqual([run("--timeout", PATIENCE, *words, env={"MCOMP_URL": url}).returncode for words in commands], [0, 0, 0])
+        self.assertEqual(
+            [run("--timeout", PATIENCE, *words, env={"MCOMP_URL": url}).returncode for words in commands], [0, 0, 0]
+        )
 
     def test_the_web_page_needs_its_token(self):
         dev = self.start(*SMALL)
         page, token = dev.ready["web"].split("#token=")
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(urllib.request.Request(page + "api/grid", headers={"X-Mcomp-Token": token}), timeout=PATIENCE_S) as response:
+        with opener.open(
+            urllib.request.Request(page + "api/grid", headers={"X-Mcomp-Token": token}), timeout=PATIENCE_S
+        ) as response:
             self.assertIn(dev.ready["grid"], response.read().decode())
         with self.assertRaisesRegex(urllib.error.HTTPError, "401"):
             opener.open(page + "api/grid", timeout=PATIENCE_S)
@@ -135,7 +149,10 @@ class Running(DevCase):
         self.output(dev, "add", 0, 7)
         for name, pid in dev.pids.items():
             os.kill(pid, signal.SIGKILL)
-            wait_until(lambda name=name: f"{name} was killed by signal 9 (Killed); restarting it" in dev.read_errors(), what="the report")
+            wait_until(
+                lambda name=name: f"{name} was killed by signal 9 (Killed); restarting it" in dev.read_errors(),
+                what="the report",
+            )
         self.assertEqual(self.output(dev, "add", 0, 0), "7\n")
         self.output(dev, "snapshot", "status", "--node", 1)
         self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
@@ -149,7 +166,13 @@ class Running(DevCase):
 
     def test_programs_are_found_next_to_the_command(self):
         executable = shutil.copy(program("mcomp"), self.directory)
-        done = subprocess.run([executable, "dev", "--free-ports"], env=environment(PATH="/nonexistent"), capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [executable, "dev", "--free-ports"],
+            env=environment(PATH="/nonexistent"),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         self.assertIn("mcompd is neither next to mcomp nor in PATH", done.stderr)
         for name in ("mcompd", "mcomp-snapd"):
             os.symlink(program(name), self.directory / name)
@@ -158,7 +181,10 @@ class Running(DevCase):
     def test_a_client_of_another_grid_is_told_what_to_do(self):
         dev = self.start(*SMALL)
         other = self.directory / "other.cfg"
-        other.write_text(pathlib.Path(dev.ready["config"]).read_text(encoding="utf-8").replace(dev.ready["grid"], "demo"), encoding="utf-8")
+        other.write_text(
+            pathlib.Path(dev.ready["config"]).read_text(encoding="utf-8").replace(dev.ready["grid"], "demo"),
+            encoding="utf-8",
+        )
         done = run("--config", other, "--timeout", PATIENCE, "dict", "get", "x", "k")
         self.assertRegex(done.stderr, 'grid: yours is "demo", .*Check MCOMP_URL and mcomp.cfg, and open the grid again')
 
@@ -206,7 +232,9 @@ class Stopping(DevCase):
     def test_the_next_start_removes_only_abandoned_grids(self):
         live, killed = self.start(*SMALL), self.start(*SMALL)
         self.output(live, "add", 0, 7)
-        other = self.enterContext(tempfile.NamedTemporaryFile(dir="/dev/shm", prefix=f"mcomp.{killed.ready['grid']}-other.0"))  # noqa: SIM115
+        other = self.enterContext(
+            tempfile.NamedTemporaryFile(dir="/dev/shm", prefix=f"mcomp.{killed.ready['grid']}-other.0")
+        )  # noqa: SIM115
         files = sorted(map(str, live.find_leftovers()))
         killed.kill_all()
         self.start(*SMALL)
@@ -219,7 +247,8 @@ class Stopping(DevCase):
 class Data(DevCase):
     def setUp(self):
         super().setUp()
-        disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
+        # journals refuse a tmpfs
+        disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))
         self.data = pathlib.Path(disk) / "a \"b\" $c\\ 'd'\n#é"
 
     def test_data_survives_every_way_of_stopping(self):
@@ -246,7 +275,8 @@ class Data(DevCase):
         with tempfile.TemporaryDirectory(dir="/dev/shm") as volatile:
             self.assert_refused(1, "name a directory on a disk", "--free-ports", "--data", volatile)
         failing = Dev(self, *options, *SMALL, executable=self.wrap_server("exit 1"))
-        self.assertEqual((wait_for_end(failing.process), os.listdir(self.data)), (1, []))  # a failed first start does not fix the shape
+        # a failed first start does not fix the shape
+        self.assertEqual((wait_for_end(failing.process), os.listdir(self.data)), (1, []))
         dev = self.start("--nodes", 1, "--size", "4MiB", "--data", self.data)
         self.output(dev, "add", 0, 7)
         self.assert_refused(1, "another mcomp dev is using", *options)
@@ -286,7 +316,9 @@ class Data(DevCase):
         commands = re.findall(r"^  (.* --node .*)", errors, re.M)
         self.assertTrue(commands, errors)
         for command in commands:
-            done = subprocess.run(["bash", "-c", command], env=environment(), capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                ["bash", "-c", command], env=environment(), capture_output=True, text=True, check=False
+            )
             self.assertEqual(done.returncode, 0, done)
         for _ in range(2):  # the second start has only the new journal
             dev = self.start("--data", self.data)
@@ -331,7 +363,9 @@ class Data(DevCase):
         executable = shutil.copy(program("mcomp"), self.directory)
         os.symlink(program("mcomp-snapd"), self.directory / "mcomp-snapd")
         server = self.directory / "mcompd"
-        server.write_text(f'#!/bin/sh\n[ "$4" = 1 ] && {command}\nexec {shlex.quote(str(program("mcompd")))} "$@"\n', encoding="utf-8")
+        server.write_text(
+            f'#!/bin/sh\n[ "$4" = 1 ] && {command}\nexec {shlex.quote(str(program("mcompd")))} "$@"\n', encoding="utf-8"
+        )
         server.chmod(0o700)
         return executable
 
@@ -353,7 +387,7 @@ class Data(DevCase):
         self.output(dev, "add", 0, 7)
         dev.stop()
         self.delete("journal/*.0.mcjournal")
-        reset, = re.findall(r"^  (.* --node .*)$", self.refuse_start(), re.M)
+        (reset,) = re.findall(r"^  (.* --node .*)$", self.refuse_start(), re.M)
         self.assertRegex(reset, "--node 0 --reset$")
         subprocess.run(["bash", "-c", reset], env=environment(), capture_output=True, check=True)
         dev = Dev(self, "--free-ports", "--data", self.data)
@@ -390,11 +424,15 @@ class Isolated(DevCase):
 
     def test_a_second_grid_takes_the_next_ports(self):
         first, second = Dev(self, "--json", *SMALL), Dev(self, "--json", *SMALL)
-        self.assertEqual((first.ready["url"], second.ready["url"]), ("mcomp://127.0.0.1:7100", "mcomp://127.0.0.1:7110"))
+        self.assertEqual(
+            (first.ready["url"], second.ready["url"]), ("mcomp://127.0.0.1:7100", "mcomp://127.0.0.1:7110")
+        )
         self.assertIn("MCOMP_URL=mcomp://127.0.0.1:7110", second.read_errors())
         self.output(first, "add", 0, 7)
         if not os.path.exists("/etc/mcomp/mcomp.cfg"):  # the health check of the image
-            done = run("--timeout", PATIENCE, "status", "--node", "self", env={"MCOMP_CONFIG": None}, cwd=self.temporary)
+            done = run(
+                "--timeout", PATIENCE, "status", "--node", "self", env={"MCOMP_CONFIG": None}, cwd=self.temporary
+            )
             self.assertIn("2 of 2 nodes up", done.stdout)
         self.assertEqual(self.output(second, "add", 0, 0), "0\n")
         first.stop(signal.SIGKILL)

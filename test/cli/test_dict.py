@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp dict: its output, its effects and its errors."""
+
 from __future__ import annotations
 
 import json
@@ -35,10 +36,18 @@ class Dict(unittest.TestCase):
         self.grid.mcomp("region", "create", "dict/one", "1MiB")
         self.assert_fails(1, "mcomp dict put", "get", "one", "ana")
         self.output("put", "one", "ana", "a\tb\\")
-        self.assertEqual((self.output("get", "one", "ana"), self.output("list", "one")), ("a\tb\\\n", "ana\ta\\x09b\\x5c\n"))
+        self.assertEqual(
+            (self.output("get", "one", "ana"), self.output("list", "one")), ("a\tb\\\n", "ana\ta\\x09b\\x5c\n")
+        )
         self.assert_fails(1, "there already", "put", "one", "ana", "y", "--if-absent")
-        self.assertEqual([self.output("add", "one", "n"), self.output("add", "one", "n", "--", -5), self.output("add", "one", "r", 0.5)],
-                         ["1\n", "-4\n", "0.5\n"])
+        self.assertEqual(
+            [
+                self.output("add", "one", "n"),
+                self.output("add", "one", "n", "--", -5),
+                self.output("add", "one", "r", 0.5),
+            ],
+            ["1\n", "-4\n", "0.5\n"],
+        )
         self.assert_fails(1, "not a number", "add", "one", "ana")
         self.assert_fails(2, "is not a number", "add", "one", "n", "many")
         self.assert_fails(2, "64 bits", "add", "one", "large", 1 << 63)
@@ -46,8 +55,15 @@ class Dict(unittest.TestCase):
         self.assert_fails(2, "--type", "put", "one", "n", "{", "--type", "json")
         self.output("put", "one", "j", "[1]", "--type", "json", "--expire", "1h")
         lines = [json.loads(line) for line in self.grid.mcomp("--json", "dict", "list", "one").stdout.splitlines()]
-        self.assertEqual({line["key"]: (line["type"], line["value"], line["left_ms"] > 0) for line in lines},
-                         {"ana": ("text", "a\tb\\", False), "n": ("integer", "-4", False), "r": ("real", "0.5", False), "j": ("json", "[1]", True)})
+        self.assertEqual(
+            {line["key"]: (line["type"], line["value"], line["left_ms"] > 0) for line in lines},
+            {
+                "ana": ("text", "a\tb\\", False),
+                "n": ("integer", "-4", False),
+                "r": ("real", "0.5", False),
+                "j": ("json", "[1]", True),
+            },
+        )
         self.assertIn("dictionary: 4 entries", self.output("status", "one"))
         self.assertEqual(self.output("check", "one"), "4 entries, no damage\n")
         self.output("remove", "one", "ana")
@@ -58,11 +74,18 @@ class Dict(unittest.TestCase):
         self.output("create", "d", "--nodes", "all")
         self.output("put", "d", "user:1", "a\tb", "user:2", "", "other", "c", "--expire", "1h")
         self.assertEqual(self.output("get", "d", "user:2", "other", "user:1"), "user:2\t\nother\tc\nuser:1\ta\\x09b\n")
-        self.assertEqual((self.output("get", "d", "other", "--list"), self.output("ttl", "d", "other") != "never\n"), ("other\tc\n", True))
+        self.assertEqual(
+            (self.output("get", "d", "other", "--list"), self.output("ttl", "d", "other") != "never\n"),
+            ("other\tc\n", True),
+        )
         done = self.dict("get", "d", "missing", "other", "--json")
-        self.assertEqual((done.returncode, json.loads(done.stdout)), (1, {"key": "other", "type": "text", "value": "c"}))
+        self.assertEqual(
+            (done.returncode, json.loads(done.stdout)), (1, {"key": "other", "type": "text", "value": "c"})
+        )
         self.assertIn("no key missing", done.stderr)
-        self.assertCountEqual(self.output("list", "d", "--prefix", "user:", "--keys-only").splitlines(), ["user:1", "user:2"])
+        self.assertCountEqual(
+            self.output("list", "d", "--prefix", "user:", "--keys-only").splitlines(), ["user:1", "user:2"]
+        )
         self.assertEqual(self.output("list", "d", "--prefix", "ot"), "other\tc\n")
         self.assert_fails(2, "has no VALUE", "put", "d", "k", "two", "words")
         self.assert_fails(2, "only one key", "put", "d", "a", 1, "b", 2, "--if-absent")
@@ -74,6 +97,7 @@ class Dict(unittest.TestCase):
     def test_expiry(self) -> None:
         def hours_left() -> int:
             return round(int(self.output("ttl", "d", "n")) / 3600)
+
         self.output("add", "d", "n", "--expire", "5h")
         self.output("put", "d", "n", 7, "--type", "integer", "--keep-expiry", "--expire", "9h")
         self.assertEqual((self.output("add", "d", "n", "--if-present"), hours_left()), ("8\n", 5))
@@ -89,26 +113,47 @@ class Dict(unittest.TestCase):
     def test_versions(self) -> None:
         self.output("put", "d", "k", "a", "--if-version", 0)
         version, left, value = self.output("entry", "d", "k").split("\t")
-        self.assertEqual((left, value, json.loads(self.output("entry", "d", "k", "--json"))["version"]), ("never", "a\n", version))
+        self.assertEqual(
+            (left, value, json.loads(self.output("entry", "d", "k", "--json"))["version"]), ("never", "a\n", version)
+        )
         self.output("put", "d", "k", "b", "--if-version", version)
         for command in (("put", "d", "k", "c"), ("remove", "d", "k")):
             for stale in (version, 0):
                 self.assert_fails(3, "mcomp: dict", *command, "--if-version", stale)
             self.assert_fails(2, "--if-version", *command, "--if-version", "")
         version, _, value = self.output("entry", "d", "k").split("\t")
-        self.assertEqual((value, self.output("remove", "d", "k", "--if-version", version), self.output("list", "d")), ("b\n", "", ""))
+        self.assertEqual(
+            (value, self.output("remove", "d", "k", "--if-version", version), self.output("list", "d")), ("b\n", "", "")
+        )
 
     def test_limiters(self) -> None:
         def limiter(action: str, *arguments: str | int) -> tuple[int, str]:
             done = run("limiter", action, "logins", *arguments, config=self.grid.config)
             return done.returncode, done.stdout.partition(", try again in ")[0].strip()
+
         self.assertEqual(limiter("peek", "ana", 3, "100h"), (1, ""))
         for key, *mode in (("ana",), ("bo", "--strict")):
             limit = (key, 3, "100h", *mode)
-            self.assertEqual([limiter("allow", *limit, "--count", 2), limiter("peek", *limit), limiter("allow", *limit), limiter("peek", *limit),
-                              limiter("allow", *limit), limiter("reset", key), limiter("peek", *limit)],
-                             [(0, "allowed, 1 left"), (0, "allowed, 1 left"), (0, "allowed, 0 left"), (3, "denied, 0 left"),
-                              (3, "denied, 0 left"), (0, ""), (0, "allowed, 3 left")])
+            self.assertEqual(
+                [
+                    limiter("allow", *limit, "--count", 2),
+                    limiter("peek", *limit),
+                    limiter("allow", *limit),
+                    limiter("peek", *limit),
+                    limiter("allow", *limit),
+                    limiter("reset", key),
+                    limiter("peek", *limit),
+                ],
+                [
+                    (0, "allowed, 1 left"),
+                    (0, "allowed, 1 left"),
+                    (0, "allowed, 0 left"),
+                    (3, "denied, 0 left"),
+                    (3, "denied, 0 left"),
+                    (0, ""),
+                    (0, "allowed, 3 left"),
+                ],
+            )
 
     def test_check_reports_a_damaged_dictionary(self) -> None:
         self.grid.mcomp("region", "create", "dict/one", "1MiB")

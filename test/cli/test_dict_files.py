@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp dict load and save: files from programs and spreadsheets, and errors for malformed ones."""
+
 from __future__ import annotations
 
 import json
@@ -33,7 +34,9 @@ class Files(unittest.TestCase):
         self.grid = self.enterContext(Grid(nodes=2, segment_size="16MiB"))
 
     def dict(self, *arguments: str, stdin: str | bytes = b"") -> subprocess.CompletedProcess[str]:
-        return run("dict", *arguments, config=self.grid.config, stdin=stdin if isinstance(stdin, bytes) else stdin.encode())
+        return run(
+            "dict", *arguments, config=self.grid.config, stdin=stdin if isinstance(stdin, bytes) else stdin.encode()
+        )
 
     def load(self, text: str | bytes, stored: int, *options: str, name: str = "one") -> None:
         done = self.dict("load", name, "-", *options, stdin=text)
@@ -52,7 +55,9 @@ class Files(unittest.TestCase):
     def test_saved_lines_equal_loaded_lines(self) -> None:
         self.load("\ufeff" + "\r\n".join(TYPES), len(TYPES))
         self.assertEqual(self.saved_lines(), sorted(TYPES))
-        self.assertEqual(self.dict("get", "one", "object").stdout, '{"b": 0.1, "a": [18446744073709551615, true, "}\\"]"]}\n')
+        self.assertEqual(
+            self.dict("get", "one", "object").stdout, '{"b": 0.1, "a": [18446744073709551615, true, "}\\"]"]}\n'
+        )
         path = self.grid.path("one.jsonl")
         self.assertEqual(self.dict("save", "one", path).stdout, f'{len(TYPES)} entries saved to "{path}"\n')
         self.assertEqual(self.dict("load", "two", path).stdout, f"{len(TYPES)} entries stored\n")
@@ -64,7 +69,12 @@ class Files(unittest.TestCase):
         self.assertEqual(self.saved_lines(name="two"), sorted(TYPES[1:4]))
 
     def test_list_prints_all_bytes_of_keys_and_values(self) -> None:
-        self.load(json.dumps({"key": "a\0b", "value": "c\0d"}) + "\n" + json.dumps({"key_base64": "////" * 100, "value": "x"}), 2)
+        self.load(
+            json.dumps({"key": "a\0b", "value": "c\0d"})
+            + "\n"
+            + json.dumps({"key_base64": "////" * 100, "value": "x"}),
+            2,
+        )
         listed = map(json.loads, self.grid.mcomp("--json", "dict", "list", "one").stdout.splitlines())
         self.assertEqual({entry["key"]: entry["value"] for entry in listed}, {"a\0b": "c\0d", "\\xff" * 300: "x"})
 
@@ -75,8 +85,12 @@ class Files(unittest.TestCase):
 
     def test_spreadsheet_tables(self) -> None:
         table = 'key,value\r\nana,"5, or ""6"""\r\n\r\n"two\r\nlines",é\r\nbo,\r\nlast, x '.encode("utf-8-sig")
-        values = ['{"key": "ana", "value": "5, or \\"6\\""}', '{"key": "bo", "value": ""}', '{"key": "last", "value": " x "}',
-                  '{"key": "two\\r\\nlines", "value": "é"}']
+        values = [
+            '{"key": "ana", "value": "5, or \\"6\\""}',
+            '{"key": "bo", "value": ""}',
+            '{"key": "last", "value": " x "}',
+            '{"key": "two\\r\\nlines", "value": "é"}',
+        ]
         self.load(table, 4, "--format", "csv", "--header")
         self.assertEqual(self.saved_lines(), values)
         for form in ("csv", "csv-semicolon", "tsv"):
@@ -88,7 +102,14 @@ class Files(unittest.TestCase):
 
     def test_line_endings_and_empty_cells(self) -> None:
         values = ['{"key": "a", "value": "1"}', '{"key": "b", "value": "2"}']
-        for number, text in enumerate(("k,v\ra,1\rb,2\r", "k,v\r\r\na,1\r\r\nb,2\r\r\n", ",,\nk,v,\na,1,\n \t\nb,2,,\n,,\n,", "sep=;\r\nk;v\r\na;1\r\nb;2")):
+        for number, text in enumerate(
+            (
+                "k,v\ra,1\rb,2\r",
+                "k,v\r\r\na,1\r\r\nb,2\r\r\n",
+                ",,\nk,v,\na,1,\n \t\nb,2,,\n,,\n,",
+                "sep=;\r\nk;v\r\na;1\r\nb;2",
+            )
+        ):
             self.load(text, 2, "--format", "csv", "--header", name=f"n{number}")
             self.assertEqual(self.saved_lines(name=f"n{number}"), values, text)
         self.assert_load_fails("a,1\rb,2\r\nc\r", "line 3: there is no value", "--format", "csv")
@@ -107,7 +128,11 @@ class Files(unittest.TestCase):
     def test_ambiguous_separator_is_not_guessed(self) -> None:
         """In locales with a decimal comma, spreadsheets use semicolons in .csv files."""
         path = self.grid.path("prices.csv")
-        for text, options in (("apple;0,3\npear;0,45\n", ()), ("name;price,net\napple;0,3\n", ("--header",)), ("apple\t0,3\n", ())):
+        for text, options in (
+            ("apple;0,3\npear;0,45\n", ()),
+            ("name;price,net\napple;0,3\n", ("--header",)),
+            ("apple\t0,3\n", ()),
+        ):
             with open(path, "w", encoding="utf-8") as file:
                 file.write(text)
             done = self.dict("load", "one", path, *options)
@@ -127,12 +152,21 @@ class Files(unittest.TestCase):
             self.assertIn(f"{options[0]} is for tables", done.stderr)
 
     def test_single_object_is_distinguished_from_entry_lines(self) -> None:
-        objects = ('{"keyboard": 5, "mouse": 3}', '{"type": "x", "b": 3}', '{"value": {"key": 1}, "b": "key"}', '{"a": [\n{"x": 1}], "b":\n{}}',
-                   '{\n"the": 5,\n"key": 3,\n"value": 2\n}')
+        objects = (
+            '{"keyboard": 5, "mouse": 3}',
+            '{"type": "x", "b": 3}',
+            '{"value": {"key": 1}, "b": "key"}',
+            '{"a": [\n{"x": 1}], "b":\n{}}',
+            '{\n"the": 5,\n"key": 3,\n"value": 2\n}',
+        )
         for number, text in enumerate(objects):
             self.load(text, len(json.loads(text)), name=f"n{number}")
-            self.assertEqual({entry["key"]: entry["value"] for entry in map(json.loads, self.saved_lines(name=f"n{number}"))}, json.loads(text))
-        for text in (json.dumps({"key": "a", "value": 1}, indent=2), json.dumps({"id": "a"}, indent=2) * 2):  # multi-line objects, as jq prints them without -c
+            self.assertEqual(
+                {entry["key"]: entry["value"] for entry in map(json.loads, self.saved_lines(name=f"n{number}"))},
+                json.loads(text),
+            )
+        # multi-line objects, as jq prints them without -c
+        for text in (json.dumps({"key": "a", "value": 1}, indent=2), json.dumps({"id": "a"}, indent=2) * 2):
             self.assert_load_fails(text, "line 1: an entry goes on over several lines")
         self.assert_load_fails('[{"key": "a", "value": 1}]', "line 1: it begins a list")
         self.assertEqual(self.saved_lines(), [])
@@ -141,32 +175,57 @@ class Files(unittest.TestCase):
 
     def test_one_object(self) -> None:
         """Loads a dict as json.dump() writes it, on one line or indented."""
-        entries = {"text": 'a "b" } \\', "": 0, "number": -5, "real": 0.1, "true": True, "type": [1, [2, {"x y": None}]], "é\n": {"z": 1, "a": []}}
+        entries = {
+            "text": 'a "b" } \\',
+            "": 0,
+            "number": -5,
+            "real": 0.1,
+            "true": True,
+            "type": [1, [2, {"x y": None}]],
+            "é\n": {"z": 1, "a": []},
+        }
         del entries[""]
         many = {f"{number}": {"x" * (number % 90): [number, 1 / (number + 1)]} for number in range(5000)}
         for name, given in (("few", entries), ("many", many)):
             for indent in (None, 4):
                 self.load(json.dumps(given, indent=indent), len(given), name=f"{name}{indent}")
-                self.assertEqual({entry["key"]: entry["value"] for entry in map(json.loads, self.saved_lines(name=f"{name}{indent}"))}, given)
+                self.assertEqual(
+                    {
+                        entry["key"]: entry["value"]
+                        for entry in map(json.loads, self.saved_lines(name=f"{name}{indent}"))
+                    },
+                    given,
+                )
         self.assertEqual(self.dict("get", "few4", "type").stdout, '[1,[2,{"x y":null}]]\n')
         self.load("{}\n", 0, name="few4")
         self.load("{\n}\n", 0, name="few4")
-        for text, message in (("{\n", "a closing quote or brace is missing"), ('{"x": 1}}', "line 1: there is text after the end"),
-                          ('{\n"x": 1 2}', 'line 2: key "x": it is not valid JSON: '), ('{"x": }', "not valid JSON"),
-                          ('{"x": 1,\n}', "line 2: there is a comma"), ('{"x": [1\0]}', "it has a byte 0"),
-                          ('{"x": "y', "a closing quote or brace is missing"), ('{x: 1}', "there is no key in quotes"), ('{"x" 1}', "there is no colon")):
+        for text, message in (
+            ("{\n", "a closing quote or brace is missing"),
+            ('{"x": 1}}', "line 1: there is text after the end"),
+            ('{\n"x": 1 2}', 'line 2: key "x": it is not valid JSON: '),
+            ('{"x": }', "not valid JSON"),
+            ('{"x": 1,\n}', "line 2: there is a comma"),
+            ('{"x": [1\0]}', "it has a byte 0"),
+            ('{"x": "y', "a closing quote or brace is missing"),
+            ("{x: 1}", "there is no key in quotes"),
+            ('{"x" 1}', "there is no colon"),
+        ):
             self.assert_load_fails(text, message)
 
     def test_error_names_the_invalid_line(self) -> None:
         good = '{"key": "a", "value": 1}\n'
         self.assert_load_fails(good * 2 + '{"key": "b", "value": }', "line 3: it is not valid JSON at character")
-        self.assert_load_fails(good + "ana,5\n", "line 2: it does not begin with {\"key\": ...: if the file is a table, use --format")
+        self.assert_load_fails(
+            good + "ana,5\n", 'line 2: it does not begin with {"key": ...: if the file is a table, use --format'
+        )
         self.assert_load_fails('{"key": 5, "value": 1}', 'line 1: "key" is not a string')
         self.assert_load_fails('{"id": 5, "value": 1}\n' * 2, 'line 1: an entry has no "id"')
         self.assert_load_fails('{"key": "a"}', '"value" is missing')
         self.assert_load_fails('{"key": "a", "value": 18446744073709551616}', "does not fit into 64 bits")
         self.assert_load_fails('{"key": "a", "value": 1, "left_ms": "1h"}', '"left_ms" is the number of milliseconds')
-        self.assert_load_fails('{"key": "a", "type": "integer", "value": "x"}', 'the value "x" is not of the type integer')
+        self.assert_load_fails(
+            '{"key": "a", "type": "integer", "value": "x"}', 'the value "x" is not of the type integer'
+        )
         self.assert_load_fails('{"key": "a", "base64": "A"}', "texts in base64")
         self.assert_load_fails('{"key": "a", "type": "integer", "base64": "AQAAAAAAAAA="}', "a number cannot be in")
         self.assert_load_fails('{"key": "a", "value": 1, "base64": "AAEC"}', "remove one of them")
@@ -175,11 +234,17 @@ class Files(unittest.TestCase):
         self.assert_load_fails("a,5\0x\n", "is not of the type", "--format", "csv", "--type", "integer")
         self.assert_load_fails(good + '{"key": "", "value": 1}', "line 2: the key has 0 bytes: use 1 to 1024")
         self.assert_load_fails("a,b,c\n", "line 1: there are 3 columns", "--format", "csv")
-        self.assert_load_fails("a;b\n", "line 1: there is no value after the key: if the columns have another separator", "--format", "csv")
+        self.assert_load_fails(
+            "a;b\n", "line 1: there is no value after the key: if the columns have another separator", "--format", "csv"
+        )
         self.assert_load_fails('a,b\nc,"d\ne\n', "line 2: the quote in line 2 is never closed", "--format", "csv")
         self.assert_load_fails('a,"b"c\n', "line 1: there is text after the closing quote", "--format", "csv")
-        self.assert_load_fails("a,b\ngrün,5\n".encode("latin-1"), "line 2: it is not in UTF-8: save the file as UTF-8", "--format", "csv")
-        self.assert_load_fails("a,5\nb,many\n", 'line 2: the value "many" is not of the type', "--format", "csv", "--type", "integer")
+        self.assert_load_fails(
+            "a,b\ngrün,5\n".encode("latin-1"), "line 2: it is not in UTF-8: save the file as UTF-8", "--format", "csv"
+        )
+        self.assert_load_fails(
+            "a,5\nb,many\n", 'line 2: the value "many" is not of the type', "--format", "csv", "--type", "integer"
+        )
         self.assert_load_fails("a,5\n".encode("utf-16"), "the file is in UTF-16: save it as UTF-8", "--format", "csv")
         self.assertEqual(self.saved_lines(), ['{"key": "a", "value": 5}'])
 
@@ -197,9 +262,16 @@ class Files(unittest.TestCase):
         """Each entry is stored as it arrives, without waiting for a full batch or the end of the input."""
         with start("dict", "load", "one", "-", config=self.grid.config, stdin=subprocess.PIPE) as process:
             for number in range(3):
-                process.stdin.write(b'{"key": "last", "value": %d}\n{"ke' % number if number == 0 else b'y": "last", "value": %d}\n{"ke' % number)
+                process.stdin.write(
+                    b'{"key": "last", "value": %d}\n{"ke' % number
+                    if number == 0
+                    else b'y": "last", "value": %d}\n{"ke' % number
+                )
                 process.stdin.flush()
-                wait_until(lambda number=number: self.dict("get", "one", "last").stdout == f"{number}\n", what="the entry to be stored")
+                wait_until(
+                    lambda number=number: self.dict("get", "one", "last").stdout == f"{number}\n",
+                    what="the entry to be stored",
+                )
             process.stdin.write(b'y": "last", "value": 3}')
             self.assertEqual(process.communicate()[0], b"4 entries stored\n")
 
@@ -215,7 +287,10 @@ class Files(unittest.TestCase):
         lines = [f'{{"key": "{number}", "value": "{"x" * 3900}"}}' for number in range(8000)]
         done = self.dict("load", "one", "-", stdin="\n".join(lines))
         self.assertEqual(done.returncode, 1)
-        self.assertRegex(done.stderr, r"line \d+: one is full, and its region dict/one of .* cannot grow: .*; \d+ entries were stored")
+        self.assertRegex(
+            done.stderr,
+            r"line \d+: one is full, and its region dict/one of .* cannot grow: .*; \d+ entries were stored",
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp dict load reads everything that mcomp dict save writes, in every format. The entries are random. MCOMP_TEST_SEED changes them."""
+"""mcomp dict load reads everything that mcomp dict save writes, in every format. The entries are random.
+MCOMP_TEST_SEED changes them."""
+
 from __future__ import annotations
 
 import base64
@@ -20,11 +22,62 @@ from lib.grid import Grid
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
 ENTRIES = 1500
-PIECES = ["a", "7", "é", "😀", " ", "'", '"', ",", ";", "\t", "\r", "\n", "\r\n", "\0", "\\", "=", "+", "-", "@", "＝", "=1+1", "-5", "sep=", "\ufeff",
-          "\x1b[2J", "\x7f", "\x9b", "\u202e", "\u2028", "{", "}", "key", "e"]
-JSON_TEXTS = ['{"id":18446744073709551615}', "[-9223372036854775809, 0.1]", "18446744073709551615", "1e999", "[1e999]", '"text"', '"\\u0000"', '"\\ud800"',
-              '{"\\u0000":1}', '{"a":1,"a":2}', "null", "true", '{"value": "}\\"]", "left_ms": 1}', '["\x9b\u202e"]', "[1\0]", "3\0", "{oops", "",
-              *("[" * depth + "]" * depth for depth in (900, 2047, 2048, 2049))]
+PIECES = [
+    "a",
+    "7",
+    "é",
+    "😀",
+    " ",
+    "'",
+    '"',
+    ",",
+    ";",
+    "\t",
+    "\r",
+    "\n",
+    "\r\n",
+    "\0",
+    "\\",
+    "=",
+    "+",
+    "-",
+    "@",
+    "＝",
+    "=1+1",
+    "-5",
+    "sep=",
+    "\ufeff",
+    "\x1b[2J",
+    "\x7f",
+    "\x9b",
+    "\u202e",
+    "\u2028",
+    "{",
+    "}",
+    "key",
+    "e",
+]
+JSON_TEXTS = [
+    '{"id":18446744073709551615}',
+    "[-9223372036854775809, 0.1]",
+    "18446744073709551615",
+    "1e999",
+    "[1e999]",
+    '"text"',
+    '"\\u0000"',
+    '"\\ud800"',
+    '{"\\u0000":1}',
+    '{"a":1,"a":2}',
+    "null",
+    "true",
+    '{"value": "}\\"]", "left_ms": 1}',
+    '["\x9b\u202e"]',
+    "[1\0]",
+    "3\0",
+    "{oops",
+    "",
+    *("[" * depth + "]" * depth for depth in (900, 2047, 2048, 2049)),
+]
 TABLES = {"csv": ",", "csv-semicolon": ";", "tsv": "\t"}
 
 Entries = dict[bytes, tuple[str, bytes, bool]]  # maps a key to its type, its value, and whether the entry expires
@@ -35,25 +88,43 @@ def random_text(rng: random.Random, least: int = 0) -> bytes:
 
 
 def random_value(rng: random.Random) -> tuple[str, bytes]:
-    real = rng.choice([0.0, -0.0, 5.0, 5e-324, 1e16, math.inf, -math.inf, math.nan, *struct.unpack("d", rng.randbytes(8))])
+    real = rng.choice(
+        [0.0, -0.0, 5.0, 5e-324, 1e16, math.inf, -math.inf, math.nan, *struct.unpack("d", rng.randbytes(8))]
+    )
     integer = rng.choice([0, -1, -(1 << 63), (1 << 63) - 1, rng.getrandbits(60)])
-    return rng.choice([("text", random_text(rng)), ("text", rng.randbytes(3)), ("data", rng.randbytes(rng.choice([0, 1, 2, 3, 5000]))),
-                          ("json", rng.choice(JSON_TEXTS).encode()), ("integer", str(integer).encode()), ("real", repr(real).encode())])
+    return rng.choice(
+        [
+            ("text", random_text(rng)),
+            ("text", rng.randbytes(3)),
+            ("data", rng.randbytes(rng.choice([0, 1, 2, 3, 5000]))),
+            ("json", rng.choice(JSON_TEXTS).encode()),
+            ("integer", str(integer).encode()),
+            ("real", repr(real).encode()),
+        ]
+    )
 
 
 def encode(entries: Entries) -> bytes:
     """Encodes entries as unambiguous JSON lines, with explicit types and base64."""
     lines = []
     for key, (kind, value, expires) in entries.items():
-        field = {"value": value.decode()} if kind in ("integer", "real") else {"base64": base64.b64encode(value).decode()}
-        lines.append(json.dumps({"key_base64": base64.b64encode(key).decode(), "type": kind, **field, "left_ms": 86400000 * expires}))
+        field = (
+            {"value": value.decode()} if kind in ("integer", "real") else {"base64": base64.b64encode(value).decode()}
+        )
+        lines.append(
+            json.dumps(
+                {"key_base64": base64.b64encode(key).decode(), "type": kind, **field, "left_ms": 86400000 * expires}
+            )
+        )
     return "\n".join(lines).encode()
 
 
 def decode_line(line: str) -> tuple[bytes, tuple[str, bytes, bool]]:
     entry = json.loads(line)
     key = entry["key"].encode() if "key" in entry else base64.b64decode(entry["key_base64"])
-    kind = entry.get("type") or ("data" if "base64" in entry else {str: "text", int: "integer", float: "real"}.get(type(entry["value"]), "json"))
+    kind = entry.get("type") or (
+        "data" if "base64" in entry else {str: "text", int: "integer", float: "real"}.get(type(entry["value"]), "json")
+    )
     if "base64" in entry:
         value = base64.b64decode(entry["base64"])
     elif kind == "json" and "type" not in entry:
@@ -73,7 +144,14 @@ class RoundTrip(unittest.TestCase):
 
     def assert_entries(self, name: str, expected: Entries) -> None:
         found = dict(map(decode_line, self.grid.mcomp("dict", "save", name, "-").stdout.decode().split("\n")[:-1]))
-        self.assertEqual([(key, found.get(key), expected.get(key)) for key in {*found, *expected} if found.get(key) != expected.get(key)][:3], [])
+        self.assertEqual(
+            [
+                (key, found.get(key), expected.get(key))
+                for key in {*found, *expected}
+                if found.get(key) != expected.get(key)
+            ][:3],
+            [],
+        )
 
     def copy(self, source: str, target: str, *options: str) -> bytes:
         """Saves a dictionary, and loads the file into another. Returns the file."""
@@ -83,7 +161,10 @@ class RoundTrip(unittest.TestCase):
 
     def test_json_keeps_types_values_and_expiry(self) -> None:
         rng = self.rng
-        entries = {rng.choice([random_text(rng, 1), rng.randbytes(4)]): (*random_value(rng), rng.random() < 0.5) for _ in range(ENTRIES)}
+        entries = {
+            rng.choice([random_text(rng, 1), rng.randbytes(4)]): (*random_value(rng), rng.random() < 0.5)
+            for _ in range(ENTRIES)
+        }
         entries |= {f"json {number}".encode(): ("json", text.encode(), True) for number, text in enumerate(JSON_TEXTS)}
         self.store("from", entries)
         self.copy("from", "to")
@@ -95,9 +176,20 @@ class RoundTrip(unittest.TestCase):
         for form, separator in TABLES.items():
             saved = self.copy("from", form, "--format", form)
             self.assert_entries(form, entries)
-            cells = [cell for row in csv.reader(io.StringIO(saved.decode().replace("\0", ""), newline=""), delimiter=separator) for cell in row]
+            cells = [
+                cell
+                for row in csv.reader(io.StringIO(saved.decode().replace("\0", ""), newline=""), delimiter=separator)
+                for cell in row
+            ]
             self.assertEqual(len(cells), 2 * len(entries))
-            self.assertEqual([cell for cell in cells if re.match(r" *[-=+@＝\t\r]", cell) and not re.fullmatch(r" *-\d[-+\de,]*", cell)], [])
+            self.assertEqual(
+                [
+                    cell
+                    for cell in cells
+                    if re.match(r" *[-=+@＝\t\r]", cell) and not re.fullmatch(r" *-\d[-+\de,]*", cell)
+                ],
+                [],
+            )
         self.copy("from", "verbatim", "--format", "csv", "--verbatim")
         self.assert_entries("verbatim", entries)
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Every example in the help and in the man pages runs as written."""
+
 import fcntl
 import json
 import os
@@ -21,12 +22,24 @@ from lib.waiting import PATIENCE, wait_for_end
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")
-TEXTS = {"sessions.jsonl": '{"key": "ana", "value": {"cart": [3, 7]}}\n', "prices.csv": "product,price\napple,0.3\n", "users.json": '{"id": "ana"}\n'}
-SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-00000100-20260203T101112Z.mcsnap", "yesterday.mcsnap", "today.mcsnap")
+TEXTS = {
+    "sessions.jsonl": '{"key": "ana", "value": {"cart": [3, 7]}}\n',
+    "prices.csv": "product,price\napple,0.3\n",
+    "users.json": '{"id": "ana"}\n',
+}
+SNAPSHOTS = (
+    "snapshots/demo-00000100-20260203T101112Z.mcsnap",
+    "backup/demo-00000100-20260203T101112Z.mcsnap",
+    "yesterday.mcsnap",
+    "today.mcsnap",
+)
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
-ENDLESS = r"mcomp (--json |--timeout \S+ )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"  # may run until Ctrl-C
+# may run until Ctrl-C
+ENDLESS = (
+    r"mcomp (--json |--timeout \S+ )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"
+)
 
 
 def help_examples(command: str) -> list[str]:
@@ -51,14 +64,30 @@ class Terminal:
         """Runs the line in `directory`, which contains mcomp.cfg."""
         self.master, slave = pty.openpty()
         path = os.pathsep.join([os.path.dirname(program("mcomp")), os.environ["PATH"]])
-        env = environment(PATH=path, HOME=directory, MCOMP_CONFIG=os.path.join(directory, "mcomp.cfg"), MCOMP_NODE="0", LC_ALL="C.UTF-8", LESS="")
-        self.process = subprocess.Popen(["bash", "-c", f"set -o pipefail; {line}"], stdin=slave, stdout=slave, stderr=slave, cwd=directory, env=env,
-                                        start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))
+        env = environment(
+            PATH=path,
+            HOME=directory,
+            MCOMP_CONFIG=os.path.join(directory, "mcomp.cfg"),
+            MCOMP_NODE="0",
+            LC_ALL="C.UTF-8",
+            LESS="",
+        )
+        self.process = subprocess.Popen(
+            ["bash", "-c", f"set -o pipefail; {line}"],
+            stdin=slave,
+            stdout=slave,
+            stderr=slave,
+            cwd=directory,
+            env=env,
+            start_new_session=True,
+            preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+        )
         os.close(slave)
         self.seen = ""
 
     def read_output(self) -> bool:
-        """Appends pending output to `seen`. Returns false if there is none within a second, or the terminal is closed."""
+        """Appends pending output to `seen`. Returns false if there is none within a second, or the terminal is
+        closed."""
         if not select.select([self.master], [], [], 1)[0]:
             return False
         try:
@@ -87,7 +116,13 @@ class DaemonExamples(unittest.TestCase):
             text = subprocess.run([program(name), "--help"], capture_output=True, text=True, check=True).stdout
             (example,) = re.findall(r"^Example: (.*)$", text, re.M)
             path = os.pathsep.join([os.path.dirname(program(name)), os.environ["PATH"]])
-            process = subprocess.Popen(["bash", "-c", f"exec {example}"], stderr=subprocess.PIPE, text=True, cwd=grid.directory, env=environment(PATH=path))
+            process = subprocess.Popen(
+                ["bash", "-c", f"exec {example}"],
+                stderr=subprocess.PIPE,
+                text=True,
+                cwd=grid.directory,
+                env=environment(PATH=path),
+            )
             running.append(process)
             assert process.stderr
             seen = ""
@@ -103,8 +138,10 @@ class DaemonExamples(unittest.TestCase):
 
 class Examples(unittest.TestCase):
     def setUp(self) -> None:
-        self.grid = self.enterContext(Grid(nodes=3, segment_size="27MiB", snapd=True))  # large enough for 16 MiB at address 64 MiB
-        self.disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
+        # large enough for 16 MiB at address 64 MiB
+        self.grid = self.enterContext(Grid(nodes=3, segment_size="27MiB", snapd=True))
+        # journals refuse a tmpfs
+        self.disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))
         self.ports = neighbours(3)
         for port in self.ports:
             self.addCleanup(port.close)
@@ -145,7 +182,8 @@ class Examples(unittest.TestCase):
         self.assertIn(code, ended, f"{line}\n{terminal.seen}")
 
     def create_regions(self, where: str) -> None:
-        """Drops all regions, and creates those that the examples of `where` use, on a node that no example writes to."""
+        """Drops all regions, and creates those that the examples of `where` use, on a node that no example writes
+        to."""
         there = json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]
         for region in there:
             if not region["part_of"]:  # the other parts are dropped with the first
@@ -193,8 +231,11 @@ class Examples(unittest.TestCase):
             if not all(shutil.which(tool) for tool in tools):
                 continue
             line = re.sub(r"(serve \S+)( --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[0].number}", line)
-            line = re.sub(r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line)
-            line = line.replace("mcomp jobs work", f"mcomp --timeout {PATIENCE} jobs work")  # else a slow stop exits with 4
+            line = re.sub(
+                r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line
+            )
+            # else a slow stop exits with 4
+            line = line.replace("mcomp jobs work", f"mcomp --timeout {PATIENCE} jobs work")
             line = re.sub(r"mcomp dev(?! --free-ports)", "mcomp dev --free-ports", line)
             line = re.sub(r"(mcomp dev .*--data) \S+", rf"\1 {self.disk} --nodes 1", line)
             with self.subTest(where=where, example=line):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """What commands, metrics and the web page show of added nodes, migrations and a grid that fills up."""
+
 import json
 import os
 import re
@@ -30,7 +31,11 @@ class GrowingGrid(Grid):
         super().__exit__(*failure)
 
     def launch(self, node=0, arguments=(), **options):
-        return super().launch(node, [*arguments, *[f"--metrics-port={self.metrics_port.number}"] * (node == self.initial_nodes - 1)], **options)
+        return super().launch(
+            node,
+            [*arguments, *[f"--metrics-port={self.metrics_port.number}"] * (node == self.initial_nodes - 1)],
+            **options,
+        )
 
     def list_node(self, **options):
         """Keeps the former file as `old_config`."""
@@ -38,7 +43,9 @@ class GrowingGrid(Grid):
         return super().list_node(**options)
 
     def metrics(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port.number}/metrics", timeout=PATIENCE_S) as response:
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:{self.metrics_port.number}/metrics", timeout=PATIENCE_S
+        ) as response:
             return {name: float(value) for name, value in re.findall(r"(?m)^(\w+) (\S+)$", response.read().decode())}
 
     def json(self, *arguments, config=None):
@@ -48,7 +55,14 @@ class GrowingGrid(Grid):
         return [(finding["state"], finding["text"]) for finding in self.json("doctor") if finding["check"] == check]
 
     def load(self, name, keys):
-        return self.mcomp("dict", "load", name, "-", stdin=b"".join(b'{"key":"%d","value":"%s"}\n' % (key, b"x" * 3000) for key in keys), check=False)
+        return self.mcomp(
+            "dict",
+            "load",
+            name,
+            "-",
+            stdin=b"".join(b'{"key":"%d","value":"%s"}\n' % (key, b"x" * 3000) for key in keys),
+            check=False,
+        )
 
 
 class AddedNodes(unittest.TestCase):
@@ -66,15 +80,24 @@ class AddedNodes(unittest.TestCase):
             grid.servers[2] = grid.launch(2)
             reason = r"node \d has no added_node 2"
             for config in (new_config, shared_config):
-                wait_until(lambda config=config: re.search(f"node 2 has not joined: {reason}", run("status", config=config).stdout), what="the reason")
+                wait_until(
+                    lambda config=config: re.search(
+                        f"node 2 has not joined: {reason}", run("status", config=config).stdout
+                    ),
+                    what="the reason",
+                )
             self.assertEqual([node["state"] for node in grid.json("status")], ["up", "up", "joining"])
-            wait_until(lambda: re.search(reason, grid.findings("added nodes")[0][1]), what="the finding")  # A late response is a reason, too.
+            # A late response is a reason, too.
+            wait_until(lambda: re.search(reason, grid.findings("added nodes")[0][1]), what="the finding")
             self.assertEqual(run("status", "--node", 2, config=new_config).returncode, 1)
             wait_until(lambda: grid.metrics()["mcomp_join_blocked"] == 1, what="the metric")
 
             shutil.copy(new_config, shared_config)
             wait_until(lambda: "3 of 3 nodes up, 3 MiB" in run("status", config=new_config).stdout, what="the join")
-            wait_until(lambda: (grid.metrics()["mcomp_nodes"], grid.metrics()["mcomp_join_blocked"]) == (3, 0), what="the metrics")
+            wait_until(
+                lambda: (grid.metrics()["mcomp_nodes"], grid.metrics()["mcomp_join_blocked"]) == (3, 0),
+                what="the metrics",
+            )
             self.assertEqual(grid.findings("added nodes"), [])
 
     def test_servers_see_a_replaced_file_in_a_mounted_directory(self):
@@ -99,7 +122,10 @@ class AddedNodes(unittest.TestCase):
                 try:
                     self.assertEqual(len(json.loads(top.stdout.readline())["nodes"]), 2)
                     grid.add_node()
-                    wait_until(lambda: [node["state"] for node in json.loads(top.stdout.readline())["nodes"]] == ["up"] * 3, what="the node in top")
+                    wait_until(
+                        lambda: [node["state"] for node in json.loads(top.stdout.readline())["nodes"]] == ["up"] * 3,
+                        what="the node in top",
+                    )
                 finally:
                     top.kill()
             old, at = grid.old_config, 8 * MIB + 4096
@@ -109,14 +135,24 @@ class AddedNodes(unittest.TestCase):
             self.assertEqual(len(grid.json("map", config=old)["nodes"]), 3)
             self.assertIn("3 of 3 answer", run("doctor", config=old).stdout)
             self.assertRegex(grid.findings("capacity")[-1][1], 'added node 2 is empty: .* migration = "full"')
-            for arguments in (("write", at, "--text", "hello"), ("add", at + 8, 1), ("cas", at + 8, 1, 2), ("txn", f"add {at + 8} 1"), ("txn", "list"),
-                              ("clients", "--node", 2), ("bench", "--address", at, "--seconds", "0.1")):
+            for arguments in (
+                ("write", at, "--text", "hello"),
+                ("add", at + 8, 1),
+                ("cas", at + 8, 1, 2),
+                ("txn", f"add {at + 8} 1"),
+                ("txn", "list"),
+                ("clients", "--node", 2),
+                ("bench", "--address", at, "--seconds", "0.1"),
+            ):
                 self.assertEqual(run(*arguments, config=old).returncode, 0, arguments)
             self.assertEqual(run("read", at, 9, config=old).stdout, "hello\0\0\0\3")
             self.assertIn("hello", run("dump", at, 16, config=old).stdout)
             self.assertEqual(run("read", 12 * MIB, 1, config=old).returncode, 1)
             take(grid)
-            wait_until(lambda: "hello" in run("snapshot", "read", "--raw", "newest", at, 5, config=old).stdout, what="the snapshot")
+            wait_until(
+                lambda: "hello" in run("snapshot", "read", "--raw", "newest", at, 5, config=old).stdout,
+                what="the snapshot",
+            )
 
     def test_the_page_shows_the_added_node_now_and_in_the_past(self):
         with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
@@ -130,10 +166,14 @@ class AddedNodes(unittest.TestCase):
             wait_until(lambda: web.json("grid")["nodes"] == 3, what="the node count")
             self.assertLessEqual({"join_text", "migration"}, set(web.json("status")[0]))
             for moment in ({}, {"at": after}):
-                self.assertEqual(web.get("bytes", pages=f"{address // 4096}-{address // 4096}", **moment)[:6], b"\1hello")
+                self.assertEqual(
+                    web.get("bytes", pages=f"{address // 4096}-{address // 4096}", **moment)[:6], b"\1hello"
+                )
                 self.assertIn("later", [region["name"] for region in web.json("regions", **moment)["regions"]])
             two = {"from": before, "to": after}
-            self.assertEqual([region["bytes"] for region in web.json("changes", **two)["regions"] if region["name"] == "later"], [5])
+            self.assertEqual(
+                [region["bytes"] for region in web.json("changes", **two)["regions"] if region["name"] == "later"], [5]
+            )
             self.assertEqual(len(web.json("places", address=address, length=4096, **two)["places"]), 1)
 
 
@@ -143,11 +183,21 @@ class Migrations(unittest.TestCase):
         with GrowingGrid("full", nodes=2, segment_size="16MiB", snapd=True) as grid:
             grid.add_node()
             self.assertEqual(grid.load("big", range(keys)).returncode, 0)
-            wait_until(lambda: any(2 in region["nodes"] and region["structure"] for region in grid.json("region", "list")["regions"]), what="a part on node 2")
-            wait_until(lambda: re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout) == [("dict/big", str(keys))],
-                       what="one row with all entries")
+            wait_until(
+                lambda: any(
+                    2 in region["nodes"] and region["structure"] for region in grid.json("region", "list")["regions"]
+                ),
+                what="a part on node 2",
+            )
+            wait_until(
+                lambda: re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout)
+                == [("dict/big", str(keys))],
+                what="one row with all entries",
+            )
             self.assertGreater(sum(node["migration"]["completed"] for node in grid.json("status")), 0)
-            self.assertIn("'mcomp dict save big FILE'", run("save", "dict/big", grid.path("part"), config=grid.config).stderr)
+            self.assertIn(
+                "'mcomp dict save big FILE'", run("save", "dict/big", grid.path("part"), config=grid.config).stderr
+            )
             self.assertEqual(grid.findings("dictionaries"), [("ok", "1, undamaged and with free space")])
             take(grid)
             ports = neighbours(3)
@@ -159,7 +209,11 @@ class Migrations(unittest.TestCase):
                     saved = run("--connect", f"127.0.0.1:{ports[0].number}", "dict", "save", "big", "-")
                 finally:
                     serve.kill()
-            self.assertEqual(sorted(int(json.loads(line)["key"]) for line in saved.stdout.splitlines()), list(range(keys)), saved.stderr)
+            self.assertEqual(
+                sorted(int(json.loads(line)["key"]) for line in saved.stdout.splitlines()),
+                list(range(keys)),
+                saved.stderr,
+            )
 
     def test_watch_follows_a_migration(self):
         with GrowingGrid("compatible", segment_size="16MiB") as grid:
@@ -177,7 +231,8 @@ class Migrations(unittest.TestCase):
             wait_until(lambda: grid.metrics()["mcomp_migrations_total"] == 1, what="the metric")
 
     def save_during(self, grid, action):
-        """Saves the whole grid into a pipe that stays full while `action` runs. Returns the exit status and the messages."""
+        """Saves the whole grid into a pipe that stays full while `action` runs. Returns the exit status and the
+        messages."""
         with start("save", 0, "all", "-", config=grid.config) as save:
             try:
                 self.assertTrue(save.stdout.read(1))
@@ -213,11 +268,14 @@ class Migrations(unittest.TestCase):
             self.assertRegex(text, r"^only [\d.]+ [KM]iB of 16 MiB is free .* add a node")
             metrics = grid.metrics()
             self.assertEqual(metrics["mcomp_capacity_bytes"], 16 * MIB)
-            self.assertTrue(2 * MIB < metrics["mcomp_capacity_free_bytes"] < 3 * MIB, metrics["mcomp_capacity_free_bytes"])
+            self.assertTrue(
+                2 * MIB < metrics["mcomp_capacity_free_bytes"] < 3 * MIB, metrics["mcomp_capacity_free_bytes"]
+            )
 
     def test_doctor_reports_a_full_dictionary_once(self):
         with GrowingGrid("full", segment_size="12MiB") as grid:
-            for _ in range(2):  # The first time, another part may still grow after the refusal, and the node then forgets it.
+            # The first time, another part may still grow after the refusal, and the node then forgets it.
+            for _ in range(2):
                 self.assertNotEqual(grid.load("big", range(5000)).returncode, 0)
             ((state, text),) = grid.findings("dictionaries")
             self.assertEqual(state, "bad", text)
@@ -231,17 +289,27 @@ class Migrations(unittest.TestCase):
             grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
             grid.mcomp("write", 15 * MIB, "--text", "raw")
             self.assertNotEqual(grid.load("one", range(2000)).returncode, 0)
-            self.assertRegex(grid.findings("dictionaries")[0][1], r"^dict/one is \d+ % full, and cannot grow where it is or move elsewhere")
-            self.assertRegex(grid.findings("capacity")[-1][1], "node 0, because it has data outside all regions, first at 0xf00000: .* --at ADDRESS")
+            self.assertRegex(
+                grid.findings("dictionaries")[0][1],
+                r"^dict/one is \d+ % full, and cannot grow where it is or move elsewhere",
+            )
+            self.assertRegex(
+                grid.findings("capacity")[-1][1],
+                "node 0, because it has data outside all regions, first at 0xf00000: .* --at ADDRESS",
+            )
             grid.mcomp("region", "create", "raw", "4KiB", "--at", 15 * MIB)
-            self.assertEqual([state for check in ("dictionaries", "capacity") for state, _ in grid.findings(check)], ["ok", "ok"])
+            self.assertEqual(
+                [state for check in ("dictionaries", "capacity") for state, _ in grid.findings(check)], ["ok", "ok"]
+            )
 
     def test_doctor_lists_legacy_clients(self):
         with GrowingGrid("compatible", nodes=2) as grid:
             self.assertEqual(grid.findings("old clients"), [])
             with wire.Connection(grid.port(1), hello=False) as connection:
                 connection.call("hello", protocol_version=1, program="billing")
-                self.assertRegex(grid.findings("old clients")[0][1], 'before you set migration = "full": billing on 127.0.0.1$')
+                self.assertRegex(
+                    grid.findings("old clients")[0][1], 'before you set migration = "full": billing on 127.0.0.1$'
+                )
 
 
 if __name__ == "__main__":

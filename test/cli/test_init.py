@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp init: the files that it writes, and grids started with the commands that it prints."""
+
 import glob
 import json
 import os
@@ -22,7 +23,8 @@ MACHINES = ("10.74.0.1", "10.74.0.2", "10.74.0.3")
 
 class InitCase(unittest.TestCase):
     def setUp(self):
-        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
+        # journals refuse a tmpfs
+        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))
 
     def mcomp(self, *arguments, **env):
         return run(*arguments, cwd=self.directory, env=env)
@@ -40,20 +42,48 @@ class Files(InitCase):
         return json.loads(self.mcomp("--json", "config", "check").stdout)
 
     def test_durability(self):
-        for level, expected in {"snapshots": ("off", "ask", 1), "journal-1s": ("1s", "journal", 1), "journal-always": ("always", "ask", 1),
-                                "two-copies": ("off", "ask", 2), "two-copies-journal": ("always", "ask", 2)}.items():
+        for level, expected in {
+            "snapshots": ("off", "ask", 1),
+            "journal-1s": ("1s", "journal", 1),
+            "journal-always": ("always", "ask", 1),
+            "two-copies": ("off", "ask", 2),
+            "two-copies-journal": ("always", "ask", 2),
+        }.items():
             config = self.generate("--durability", level, "--name", "shop", "--size", "1.5GiB", "a", "b", "c")
             self.assertEqual((config["journal"], config["on_loss"], config.get("copies", 1)), expected)
-            self.assertEqual((config["grid"], config["segment_size"], config["warnings"], config["migration"]), ("shop", 3 << 29, [], "full"))
+            self.assertEqual(
+                (config["grid"], config["segment_size"], config["warnings"], config["migration"]),
+                ("shop", 3 << 29, [], "full"),
+            )
 
     def test_hosts_and_ports(self):
-        config = self.generate("DB1", "db1", "db1:7100", "10.0.0.1:7000", "2001:DB8:0::1", "[2001:db8::1]", "[2001:db8::2]:65535", "db1:7201")
-        self.assertEqual([(node["address"], node["snapshot_address"]) for node in config["nodes"]],
-                         [("db1:7101", "db1:7202"), ("db1:7102", "db1:7203"), ("db1:7100", "db1:7200"), ("10.0.0.1:7000", "10.0.0.1:7100"),
-                          ("[2001:db8::1]:7100", "[2001:db8::1]:7200"), ("[2001:db8::1]:7101", "[2001:db8::1]:7201"),
-                          ("[2001:db8::2]:65535", "[2001:db8::2]:7100"), ("db1:7201", "db1:7301")])
-        self.assertEqual([node["address"] for node in self.generate("localhost", "127.0.0.1", "::1")["nodes"]],
-                         ["localhost:7100", "127.0.0.1:7101", "[::1]:7102"])
+        config = self.generate(
+            "DB1",
+            "db1",
+            "db1:7100",
+            "10.0.0.1:7000",
+            "2001:DB8:0::1",
+            "[2001:db8::1]",
+            "[2001:db8::2]:65535",
+            "db1:7201",
+        )
+        self.assertEqual(
+            [(node["address"], node["snapshot_address"]) for node in config["nodes"]],
+            [
+                ("db1:7101", "db1:7202"),
+                ("db1:7102", "db1:7203"),
+                ("db1:7100", "db1:7200"),
+                ("10.0.0.1:7000", "10.0.0.1:7100"),
+                ("[2001:db8::1]:7100", "[2001:db8::1]:7200"),
+                ("[2001:db8::1]:7101", "[2001:db8::1]:7201"),
+                ("[2001:db8::2]:65535", "[2001:db8::2]:7100"),
+                ("db1:7201", "db1:7301"),
+            ],
+        )
+        self.assertEqual(
+            [node["address"] for node in self.generate("localhost", "127.0.0.1", "::1")["nodes"]],
+            ["localhost:7100", "127.0.0.1:7101", "[::1]:7102"],
+        )
 
     def test_second_processes_are_spread_over_other_machines(self):
         for hosts in ("abc", "aabbcc", "abcabc", "abcde"):
@@ -63,26 +93,46 @@ class Files(InitCase):
 
     def test_weak_placement_gets_a_warning(self):
         self.assertIn("on one machine", self.init("--durability", "two-copies", "-o", "-", *["localhost"] * 3).stderr)
-        self.assertIn("without a no process can take over", self.init("--durability", "two-copies", "-o", "-", *"aabc").stderr)
+        self.assertIn(
+            "without a no process can take over", self.init("--durability", "two-copies", "-o", "-", *"aabc").stderr
+        )
         self.assertEqual(os.listdir(self.directory), [])
 
     def test_largest_grid(self):
-        self.assertEqual(len(self.generate("--durability", "two-copies", *[f"host{i % 7}" for i in range(256)])["nodes"]), 256)
+        self.assertEqual(
+            len(self.generate("--durability", "two-copies", *[f"host{i % 7}" for i in range(256)])["nodes"]), 256
+        )
 
     def test_json(self):
         result = json.loads(self.init("--json", "fe80::1%eth0", "b").stdout)
         with open(os.path.join(self.directory, "mcomp.cfg"), encoding="utf-8") as file:
-            self.assertEqual(result, {"file": "mcomp.cfg", "url": "mcomp://[fe80::1%25eth0]:7100,b:7100/default", "text": file.read()})
+            self.assertEqual(
+                result,
+                {"file": "mcomp.cfg", "url": "mcomp://[fe80::1%25eth0]:7100,b:7100/default", "text": file.read()},
+            )
 
     def test_invalid_arguments_write_nothing(self):
-        for arguments, message in (([], "HOST... is missing"), ([""], "has no host"), (['a"b'], "malformed host name"), (["a:0"], "no valid port"),
-                                   (["mcomp://a:1"], "is a URL"), (["0.0.0.0"], "0.0.0.0"), (["a:1", "A:1"], "both listen on a:1"),
-                                   (["localhost:1", "127.0.0.1:1"], "both listen"), (["a", "localhost"], "cannot reach localhost"),
-                                   (["--durability", "two-copies", "a", "b", "a"], "three machines"), (["--durability", "two-copies", "a"], "three machines"),
-                                   (["--size", "1GB", "a"], "multiple of 4096"), (["--size", "4EiB", "a", "b"], "would be invalid"),
-                                   (["--name", 'x" copies = "2', "a"], "not a valid grid name"), (["-o", "a\nb", "a"], "choose another name"),
-                                   (["two-copies", "a", "b", "c"], "--durability two-copies"), (["a", "snapshots"], "snapshots:7100"),
-                                   (["-c", "new.cfg", "a"], "--output"), (["a"] * 257, "too many")):
+        for arguments, message in (
+            ([], "HOST... is missing"),
+            ([""], "has no host"),
+            (['a"b'], "malformed host name"),
+            (["a:0"], "no valid port"),
+            (["mcomp://a:1"], "is a URL"),
+            (["0.0.0.0"], "0.0.0.0"),
+            (["a:1", "A:1"], "both listen on a:1"),
+            (["localhost:1", "127.0.0.1:1"], "both listen"),
+            (["a", "localhost"], "cannot reach localhost"),
+            (["--durability", "two-copies", "a", "b", "a"], "three machines"),
+            (["--durability", "two-copies", "a"], "three machines"),
+            (["--size", "1GB", "a"], "multiple of 4096"),
+            (["--size", "4EiB", "a", "b"], "would be invalid"),
+            (["--name", 'x" copies = "2', "a"], "not a valid grid name"),
+            (["-o", "a\nb", "a"], "choose another name"),
+            (["two-copies", "a", "b", "c"], "--durability two-copies"),
+            (["a", "snapshots"], "snapshots:7100"),
+            (["-c", "new.cfg", "a"], "--output"),
+            (["a"] * 257, "too many"),
+        ):
             done = self.mcomp("init", *arguments)
             self.assertEqual((done.returncode, done.stdout, os.listdir(self.directory)), (2, "", []), arguments)
             self.assertIn(message, done.stderr)
@@ -104,7 +154,10 @@ class Files(InitCase):
             path.write_text(text, encoding="utf-8")
             path.chmod(0o600)
             self.assertIn(f"kept the old file as {backup}:", self.init("--force", "a").stderr)
-            self.assertEqual((path.with_name(backup).read_text(encoding="utf-8"), path.with_name(backup).stat().st_mode & 0o777), (text, 0o600))
+            self.assertEqual(
+                (path.with_name(backup).read_text(encoding="utf-8"), path.with_name(backup).stat().st_mode & 0o777),
+                (text, 0o600),
+            )
         self.assertEqual(path.with_name("mcomp.cfg.old").read_text(encoding="utf-8"), "security { }\n")
 
     def test_name_of_the_package_s_grid_gets_a_warning(self):
@@ -116,7 +169,8 @@ class Files(InitCase):
         self.assertIn("sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n", steps)
         ports, mib = re.search(r"^ +a: TCP ports (.*); up to (\d+) MiB in /dev/shm$", steps, re.M).groups()
         self.assertEqual(ports, "7100, 7200, 7010, 7110")
-        self.assertTrue(2 * 1.5 < int(mib) / (16 << 10) < 2 * 1.6, mib)  # two segments, and half as much for preserved pages
+        # two segments, and half as much for preserved pages
+        self.assertTrue(2 * 1.5 < int(mib) / (16 << 10) < 2 * 1.6, mib)
 
 
 def read_unit_command(unit, config):
@@ -148,11 +202,14 @@ class NextSteps(InitCase):
             os.unlink(path)
 
     def shell(self, line, **options):
-        path = os.pathsep.join([*(os.path.dirname(program(name)) for name in ("mcomp", "mcompd", "mcomp-snapd")), os.environ["PATH"]])
+        path = os.pathsep.join(
+            [*(os.path.dirname(program(name)) for name in ("mcomp", "mcompd", "mcomp-snapd")), os.environ["PATH"]]
+        )
         return subprocess.Popen(["sh", "-c", f"exec {line}"], cwd=self.directory, env=environment(PATH=path), **options)
 
     def follow_steps(self, steps, config="mcomp.cfg"):
-        """Runs the printed commands, with those of the unit files in place of systemctl. Returns a function that runs mcomp as a client."""
+        """Runs the printed commands, with those of the unit files in place of systemctl. Returns a function that runs
+        mcomp as a client."""
         commands = re.findall(r"^ +(mcomp.*) &$", steps, re.M)
         for units in re.findall(r"systemctl enable --now (.*)", steps):
             commands += [read_unit_command(unit, config) for unit in units.split()]
@@ -163,7 +220,9 @@ class NextSteps(InitCase):
         return lambda *arguments: self.mcomp("--timeout", PATIENCE, *arguments, MCOMP_URL=url)
 
     def start_grid(self, durability, hosts, config="mcomp.cfg"):
-        steps = self.init("--name", self.name, "--size", "1MiB", "--durability", durability, "--output", config, *hosts).stdout
+        steps = self.init(
+            "--name", self.name, "--size", "1MiB", "--durability", durability, "--output", config, *hosts
+        ).stdout
         client = self.follow_steps(steps, config)
         self.assertEqual(client("add", "0x100", 7).returncode, 0)
         self.assertEqual(client("add", "0x100", 0).stdout, "7\n")
@@ -186,7 +245,9 @@ class NextSteps(InitCase):
 
     def test_two_copies_survive_a_dead_machine(self):
         steps, client = self.start_grid("two-copies", MACHINES)
-        self.assertRegex(steps, r"On 10\.74\.0\.1:\n.* mcompd@0 mcomp-snapd@0\n.* mcompd-second@2 mcomp-snapd-second@2\n\n")
+        self.assertRegex(
+            steps, r"On 10\.74\.0\.1:\n.* mcompd@0 mcomp-snapd@0\n.* mcompd-second@2 mcomp-snapd-second@2\n\n"
+        )
         wait_until(lambda: [node["copies"] for node in json.loads(client("--json", "status").stdout)] == [2, 2, 2])
         for daemon in self.daemons[:4]:
             daemon.kill()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp jobs: its output, its effects and its errors."""
+
 from __future__ import annotations
 
 import json
@@ -39,7 +40,9 @@ class Jobs(unittest.TestCase):
         self.grid.start()
         self.output("put", "mails", "late")
         self.assertIn("late", str(worker.communicate()[0]))
-        self.assertEqual((worker.returncode, self.output("status", "mails")), (0, "0 waiting, 0 delayed, 0 taken, 0 failed\n"))
+        self.assertEqual(
+            (worker.returncode, self.output("status", "mails")), (0, "0 waiting, 0 delayed, 0 taken, 0 failed\n")
+        )
 
     def test_job_that_cannot_be_printed_returns_to_the_queue(self) -> None:
         self.output("put", "mails", "x")
@@ -47,7 +50,11 @@ class Jobs(unittest.TestCase):
         os.close(reading)
         with open(writing, "wb") as closed:
             for options in ((), ("--json",)):
-                done = subprocess.run([program("mcomp"), "--config", self.grid.config, *options, "jobs", "take", "mails"], stdout=closed, check=False)
+                done = subprocess.run(
+                    [program("mcomp"), "--config", self.grid.config, *options, "jobs", "take", "mails"],
+                    stdout=closed,
+                    check=False,
+                )
                 self.assertNotEqual(done.returncode, 0)
                 self.assertEqual(self.output("list", "mails"), "1\twaiting\t0\tx\n")
 
@@ -57,10 +64,15 @@ class Jobs(unittest.TestCase):
             self.assertEqual(self.output("put", "mails", *arguments), f"{number}\n")
         self.assert_fails(2, "--type", "put", "mails", "many", "--type", "integer")
         self.assertEqual(self.output("status", "mails"), "2 waiting, 1 delayed, 0 taken, 0 failed\n")
-        self.assertEqual(sorted(self.output("list", "mails").splitlines()), ["1\twaiting\t0\ta\\x09b", "2\twaiting\t0\t5", "3\tdelayed\t0\tx"])
+        self.assertEqual(
+            sorted(self.output("list", "mails").splitlines()),
+            ["1\twaiting\t0\ta\\x09b", "2\twaiting\t0\t5", "3\tdelayed\t0\tx"],
+        )
         lines = [json.loads(line) for line in self.grid.mcomp("--json", "jobs", "list", "mails").stdout.splitlines()]
-        self.assertEqual({line["number"]: (line["state"], line["type"], line["value"]) for line in lines},
-                         {1: ("waiting", "text", "a\tb"), 2: ("waiting", "integer", "5"), 3: ("delayed", "text", "x")})
+        self.assertEqual(
+            {line["number"]: (line["state"], line["type"], line["value"]) for line in lines},
+            {1: ("waiting", "text", "a\tb"), 2: ("waiting", "integer", "5"), 3: ("delayed", "text", "x")},
+        )
         self.assertEqual([self.output("take", "mails"), self.output("take", "mails")], ["a\tb\n", "5\n"])
         self.assert_fails(1, "no job", "take", "mails")
         self.assertEqual(self.output("status", "mails"), "0 waiting, 1 delayed, 0 taken, 0 failed\n")
@@ -83,14 +95,19 @@ class Jobs(unittest.TestCase):
                     connection.call("execute_steps", items={"steps": [{"part": part, kind: fields}]})
         self.assertEqual(self.output("list", "mails"), "1\tfailed\t5\tx\n")
         self.assert_fails(1, "no failed job 2", "retry", "mails", 2)
-        self.assertEqual((self.output("retry", "mails"), self.output("take", "mails")), ("1 to be tried again\n", "x\n"))
+        self.assertEqual(
+            (self.output("retry", "mails"), self.output("take", "mails")), ("1 to be tried again\n", "x\n")
+        )
 
     def test_keys_lookups_and_cancellation(self) -> None:
         self.assertEqual(self.output("put", "mails", "x", "--key", "ana", "--delay", "1h"), "1\n")
         again = self.jobs("put", "mails", "y", "--key", "ana")
         self.assertEqual((again.returncode, again.stdout, "nothing was added" in again.stderr), (0, "1\n", True))
         self.assertFalse(json.loads(self.output("put", "mails", "y", "--key", "ana", "--json"))["added"])
-        self.assertRegex(self.output("get", "mails", 1), r"^number +1\nstate +delayed\nattempts +0\nkey +ana\ndue in +\d.*\nvalue +x\n$")
+        self.assertRegex(
+            self.output("get", "mails", 1),
+            r"^number +1\nstate +delayed\nattempts +0\nkey +ana\ndue in +\d.*\nvalue +x\n$",
+        )
         self.assertEqual(json.loads(self.output("get", "mails", "--key", "ana", "--json"))["value"], "x")
         self.assert_fails(1, "it is delayed", "remove", "mails", 1)
         self.output("cancel", "mails", "--key", "ana")
@@ -106,27 +123,43 @@ class Jobs(unittest.TestCase):
             self.output("put", "mails", f"v{i}", "--attempts", 1)
         self.jobs("work", "mails", "--count", 6, "--", "sh", "-c", 'printf "bad\\t%s\\n" "$(cat)" >&2; exit 3')
         rows = sorted(line.split("\t") for line in self.output("failed", "mails", "--all", "--limit", 4).splitlines())
-        self.assertEqual([(row[0], *row[2:]) for row in rows], [(str(i), "1", f"exit status 3: bad\\x09v{i}", f"v{i}") for i in range(1, 7)])
+        self.assertEqual(
+            [(row[0], *row[2:]) for row in rows],
+            [(str(i), "1", f"exit status 3: bad\\x09v{i}", f"v{i}") for i in range(1, 7)],
+        )
         self.assertRegex(rows[0][1], r"^2\d\d\d-\d\d-\d\d \d\d:\d\d:\d\d UTC$")
         first = json.loads(self.output("failed", "mails", "--limit", 4, "--json"))
         second = json.loads(self.output("failed", "mails", "--limit", 4, "--cursor", first["next"], "--json"))
-        self.assertEqual((sorted(job["number"] for job in first["jobs"] + second["jobs"]), second["next"]), ([1, 2, 3, 4, 5, 6], None))
+        self.assertEqual(
+            (sorted(job["number"] for job in first["jobs"] + second["jobs"]), second["next"]),
+            ([1, 2, 3, 4, 5, 6], None),
+        )
         self.assertIn(f"--cursor {first['next']}", self.jobs("failed", "mails", "--limit", 4).stderr)
         self.assert_fails(2, "--all", "remove", "mails")
-        self.assertEqual([self.output("remove", "mails", 1), self.output("retry", "mails", 2), self.output("remove", "mails", "--all")],
-                         ["1 removed\n", "1 to be tried again\n", "4 removed\n"])
+        self.assertEqual(
+            [
+                self.output("remove", "mails", 1),
+                self.output("retry", "mails", 2),
+                self.output("remove", "mails", "--all"),
+            ],
+            ["1 removed\n", "1 to be tried again\n", "4 removed\n"],
+        )
         self.assertEqual(sorted(self.output("list", "mails").splitlines()), ["2\twaiting\t0\tv2", "7\twaiting\t0\tv7"])
 
     def test_schedule(self) -> None:
         self.assert_fails(2, "--key", "schedule", "mails", "x", "--every", "1h")
-        scheduler = self.enterContext(start("jobs", "schedule", "mails", "x", "--key", "often", "--every", "50ms", config=self.grid.config))
+        scheduler = self.enterContext(
+            start("jobs", "schedule", "mails", "x", "--key", "often", "--every", "50ms", config=self.grid.config)
+        )
         self.addCleanup(scheduler.kill)
         self.assertLess(int(scheduler.stdout.readline()), int(scheduler.stdout.readline()))
         scheduler.send_signal(signal.SIGTERM)
         self.assertEqual(scheduler.wait(), 0)
         added = []
         for _ in range(3):  # at most one period can end during the test
-            added.append(json.loads(self.output("put", "rare", "x", "--key", "k", "--every", "1000h", "--json"))["added"])
+            added.append(
+                json.loads(self.output("put", "rare", "x", "--key", "k", "--every", "1000h", "--json"))["added"]
+            )
             self.jobs("take", "rare")
         self.assertTrue(added[0] and not all(added), added)
 
@@ -148,7 +181,9 @@ class Jobs(unittest.TestCase):
             self.grid.mcomp("load", self.grid.path("saved"), target)
         self.assert_fails(1, "the region jobs/one holds a dictionary", "take", "one")
         self.assert_fails(1, "the region jobs/one holds a dictionary", "put", "one", "x")
-        self.assertIn(b"the region dict/two holds a queue", self.grid.mcomp("dict", "get", "two", "x", check=False).stderr)
+        self.assertIn(
+            b"the region dict/two holds a queue", self.grid.mcomp("dict", "get", "two", "x", check=False).stderr
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp jobs work: what its command gets, what happens to the job, and how the worker stops."""
+
 import json
 import os
 import signal
@@ -47,9 +48,14 @@ class Work(unittest.TestCase):
         text = "$(echo no); 'x' \\ *"
         self.jobs("put", "low", text)
         self.jobs("put", "high", "5", "--type", "integer")
-        script = 'printf "%s|" "$MCOMP_JOB_QUEUE" "$MCOMP_JOB_NUMBER" "$MCOMP_JOB_ATTEMPT" "$MCOMP_JOB_TYPE" "$0"; cat; echo'
+        script = (
+            'printf "%s|" "$MCOMP_JOB_QUEUE" "$MCOMP_JOB_NUMBER" "$MCOMP_JOB_ATTEMPT" "$MCOMP_JOB_TYPE" "$0"; cat; echo'
+        )
         done = self.jobs("work", "high,low", "--count", 2, "--", "sh", "-c", script, text)
-        self.assertEqual((done.returncode, done.stdout, done.stderr), (0, f"high|1|1|integer|{text}|5\nlow|1|1|text|{text}|{text}\n", ""))
+        self.assertEqual(
+            (done.returncode, done.stdout, done.stderr),
+            (0, f"high|1|1|integer|{text}|5\nlow|1|1|text|{text}|{text}\n", ""),
+        )
         self.assertEqual(self.states("high") + self.states("low"), [])
         self.assertEqual(self.jobs("work", "high,low", "--wait", 0, "--", "echo", "no job").stdout, "")
 
@@ -57,7 +63,10 @@ class Work(unittest.TestCase):
         self.jobs("put", "q", "x" * 100000, "--attempts", 2)  # more than a pipe holds, and never read
         script = r"import os, sys; print('out'); os.write(2, 'ä'.encode() * 100000 + b'\0\xff end!\n'); sys.exit(7)"
         done = self.jobs("work", "q", "--json", "--count", 2, "--pause", 0, "--", sys.executable, "-c", script)
-        self.assertEqual([(line["attempts"], line["outcome"]) for line in map(json.loads, done.stdout.splitlines())], [(1, "error"), (2, "error")])
+        self.assertEqual(
+            [(line["attempts"], line["outcome"]) for line in map(json.loads, done.stdout.splitlines())],
+            [(1, "error"), (2, "error")],
+        )
         self.assertEqual((done.returncode, done.stderr.count("ä"), done.stderr.count("out")), (0, 200000, 2))
         job = json.loads(self.jobs("get", "q", 1, "--json").stdout)
         self.assertEqual((job["state"], job["error"]), ("failed", f"exit status 7: {'ä' * 446}?? end!"))
@@ -65,7 +74,22 @@ class Work(unittest.TestCase):
 
     def test_backoff(self):
         self.jobs("put", "q", "x")
-        self.jobs("work", "q", "--count", 2, "--pause", "1ms", "--backoff", "1e12", "--max-pause", "10h", "--", "sh", "-c", "kill -TERM $$")
+        self.jobs(
+            "work",
+            "q",
+            "--count",
+            2,
+            "--pause",
+            "1ms",
+            "--backoff",
+            "1e12",
+            "--max-pause",
+            "10h",
+            "--",
+            "sh",
+            "-c",
+            "kill -TERM $$",
+        )
         job = json.loads(self.jobs("get", "q", 1, "--json").stdout)
         self.assertEqual((job["state"], job["attempts"]), ("delayed", 2))
         self.assertTrue(4 < job["due_ms"] / 3600000 <= 10, job)
@@ -73,7 +97,9 @@ class Work(unittest.TestCase):
     def test_a_command_that_cannot_start_spends_no_attempt(self):
         self.jobs("put", "q", "x")
         for command, code in ((self.grid.path("missing"), 127), (self.grid.config, 126)):
-            self.assertEqual((self.jobs("work", "q", "--", command).returncode, self.states()), (code, ["1\twaiting\t0\tx"]))
+            self.assertEqual(
+                (self.jobs("work", "q", "--", command).returncode, self.states()), (code, ["1\twaiting\t0\tx"])
+            )
 
     def test_a_closed_output_fails_no_job(self):
         worker, _ = self.start_job("1h", f"{WAITER}; yes")
@@ -88,7 +114,9 @@ class Work(unittest.TestCase):
 
     def test_a_stopped_worker_does_not_wait_for_a_frozen_node(self):
         self.jobs("put", "q", "x")
-        worker = self.enterContext(start("-c", self.grid.config, "jobs", "work", "q", "--grace", 0, "--", "sh", "-c", WAITER, self.release))
+        worker = self.enterContext(
+            start("-c", self.grid.config, "jobs", "work", "q", "--grace", 0, "--", "sh", "-c", WAITER, self.release)
+        )
         self.addCleanup(worker.kill)
         worker.stdout.readline()
         self.grid.servers[0].kill(signal.SIGSTOP)
@@ -108,7 +136,20 @@ class Work(unittest.TestCase):
         self.assertEqual((worker.returncode, self.states()), (0, []))
 
     def test_a_stopped_schedule_does_not_wait_for_a_dead_node(self):
-        arguments = ("-c", self.grid.config, "--timeout", "1h", "jobs", "schedule", "q", "x", "--key", "k", "--every", "1ms")
+        arguments = (
+            "-c",
+            self.grid.config,
+            "--timeout",
+            "1h",
+            "jobs",
+            "schedule",
+            "q",
+            "x",
+            "--key",
+            "k",
+            "--every",
+            "1ms",
+        )
         schedule = self.enterContext(start(*arguments))
         self.addCleanup(schedule.kill)
         schedule.stdout.readline()
@@ -118,7 +159,13 @@ class Work(unittest.TestCase):
         self.assert_exits(schedule)
 
     def test_wrong_usage(self):
-        for arguments in (("q",), ("q,", "--", "true"), ("q,q", "--", "true"), ("q", "--backoff", "0.5", "--", "true"), ("q", "--lease", 0, "--", "true")):
+        for arguments in (
+            ("q",),
+            ("q,", "--", "true"),
+            ("q,q", "--", "true"),
+            ("q", "--backoff", "0.5", "--", "true"),
+            ("q", "--lease", 0, "--", "true"),
+        ):
             self.assertEqual(self.jobs("work", *arguments).returncode, 2, arguments)
 
     def test_the_running_job_finishes_after_sigterm(self):
@@ -152,14 +199,18 @@ class Work(unittest.TestCase):
     def test_the_command_dies_with_its_worker(self):
         worker, _ = self.start_job("1h")
         worker.kill()
-        self.assert_exits(worker, -signal.SIGKILL)  # the command holds the worker's standard output open for as long as it lives
+        # the command holds the worker's standard output open for as long as it lives
+        self.assert_exits(worker, -signal.SIGKILL)
 
     def test_a_worker_outlasts_its_node_and_stops_when_idle(self):
         worker, _ = self.start_job("1h")
         self.grid.kill()
         os.mkdir(self.release)
         self.grid.start()
-        wait_until(lambda: self.jobs("status", "q").stdout == "0 waiting, 0 delayed, 0 taken, 0 failed\n", what="both jobs to be done")
+        wait_until(
+            lambda: self.jobs("status", "q").stdout == "0 waiting, 0 delayed, 0 taken, 0 failed\n",
+            what="both jobs to be done",
+        )
         worker.send_signal(signal.SIGINT)
         self.assert_exits(worker)
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The JSON output of every command. Numbers that may need more than 53 bits also appear as strings."""
+
 import json
 import os
 import shlex
@@ -14,12 +15,45 @@ from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
-NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web", "jobs schedule"}  # commands that print no JSON of their own, or run until a signal
+# commands that print no JSON of their own, or run until a signal
+NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web", "jobs schedule"}
 # Members whose values always fit into 32 bits.
-SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
-         "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",
-         "io_threads", "workers", "max_connections", "metrics_port", "attempts", "depth", "threads", "lane", "session", "participants", "node_count",
-         "initial_nodes", "disks"}
+SMALL = {
+    "node",
+    "nodes",
+    "leader",
+    "errno",
+    "round",
+    "since_round",
+    "restore_round",
+    "page_bytes",
+    "chunk_bytes",
+    "format_version",
+    "keep",
+    "now_s",
+    "last_write_s",
+    "pages_written",
+    "pages_changed",
+    "connections",
+    "sessions",
+    "sessions_max",
+    "prepared",
+    "in_doubt",
+    "jobs_waiting",
+    "io_threads",
+    "workers",
+    "max_connections",
+    "metrics_port",
+    "attempts",
+    "depth",
+    "threads",
+    "lane",
+    "session",
+    "participants",
+    "node_count",
+    "initial_nodes",
+    "disks",
+}
 MAPS = {"latency_ns", "errors_by_status"}  # members that map names to numbers, from a run of at most a day
 
 
@@ -58,7 +92,12 @@ class Json(unittest.TestCase):
         """Runs a command, and returns the JSON documents that it prints, one per line."""
         if arguments[0] == "watch":
             return self.watch_documents(*arguments)
-        done = run("--json", *arguments, config=None if arguments[0] == "init" else self.grid.config, stdin=b"\1\2\3\4\5\6\7\10")
+        done = run(
+            "--json",
+            *arguments,
+            config=None if arguments[0] == "init" else self.grid.config,
+            stdin=b"\1\2\3\4\5\6\7\10",
+        )
         self.assertTrue(done.stdout, (arguments, done.stderr))
         return [json.loads(line) for line in done.stdout.splitlines()]
 
@@ -73,33 +112,96 @@ class Json(unittest.TestCase):
     def test_large_integers_also_appear_as_strings(self) -> None:
         file = os.path.join(self.grid.directory, "snapshots", next(iter(os.listdir(self.grid.path("snapshots")))))
         calls: tuple[tuple[str | int, ...], ...] = (
-            ("status",), ("doctor",), ("read", 64, 8), ("read", 1 << 40, 8), ("write", 64), ("add", 64, -1), ("cas", 64, 1, 2),
-            ("txn", "compare 64 00, read 0 8, write 128 01, add 8 1"), ("txn", "read 0 8, write 128 01, add 8 1"), ("txn list",),
+            ("status",),
+            ("doctor",),
+            ("read", 64, 8),
+            ("read", 1 << 40, 8),
+            ("write", 64),
+            ("add", 64, -1),
+            ("cas", 64, 1, 2),
+            ("txn", "compare 64 00, read 0 8, write 128 01, add 8 1"),
+            ("txn", "read 0 8, write 128 01, add 8 1"),
+            ("txn list",),
             ("lock list", 64),
-            ("watch", 0, 8, "--count", 1), ("top", "-n", 2, "--interval", "100ms"), ("map",), ("stats",), ("stats", "--each"), ("load", "-", 0),
-            ("clients",), ("clients end", "ana"),
-            ("save", 0, 100, self.grid.path("saved")), ("bench", "--seconds", "0.1"), ("bench", "--seconds", "0.1", "--depth", 2), ("config check",),
-            ("snapshot now",), ("snapshot status",), ("snapshot list",), ("snapshot list", "--directory", os.path.dirname(file)), ("snapshot show", file),
+            ("watch", 0, 8, "--count", 1),
+            ("top", "-n", 2, "--interval", "100ms"),
+            ("map",),
+            ("stats",),
+            ("stats", "--each"),
+            ("load", "-", 0),
+            ("clients",),
+            ("clients end", "ana"),
+            ("save", 0, 100, self.grid.path("saved")),
+            ("bench", "--seconds", "0.1"),
+            ("bench", "--seconds", "0.1", "--depth", 2),
+            ("config check",),
+            ("snapshot now",),
+            ("snapshot status",),
+            ("snapshot list",),
+            ("snapshot list", "--directory", os.path.dirname(file)),
+            ("snapshot show", file),
             ("snapshot fetch", "newest", self.grid.path("newest.mcsnap")),
-            ("snapshot verify", file), ("snapshot read", file, 0, 100), ("snapshot diff", file, GOLDEN), ("snapshot restore", "--yes", file), ("recover",),
-            ("copies", 1), ("init", "-o", self.grid.path("generated.cfg"), "127.0.0.1"),
-            ("cert init",), ("cert node",), ("cert user", "ana"), ("cert admin", "bo"), ("cert renew", "--all"), ("cert list",),
+            ("snapshot verify", file),
+            ("snapshot read", file, 0, 100),
+            ("snapshot diff", file, GOLDEN),
+            ("snapshot restore", "--yes", file),
+            ("recover",),
+            ("copies", 1),
+            ("init", "-o", self.grid.path("generated.cfg"), "127.0.0.1"),
+            ("cert init",),
+            ("cert node",),
+            ("cert user", "ana"),
+            ("cert admin", "bo"),
+            ("cert renew", "--all"),
+            ("cert list",),
             ("cert show", self.grid.path("tls/ca.crt")),
-            ("region create", "jobs", "64KiB", "--node", 1), ("region create", "table", "--type", "<f8", "--shape", "10x3"), ("region list",),
+            ("region create", "jobs", "64KiB", "--node", 1),
+            ("region create", "table", "--type", "<f8", "--shape", "10x3"),
+            ("region list",),
             ("region create", "dict/sessions", "1MiB", "--node", 0),
-            ("dict create", "visitors", "--nodes", "all"), ("dict put", "sessions", "ana", "x"), ("dict add", "sessions", "n", 5),
-            ("dict get", "sessions", "n"), ("dict list", "sessions"), ("dict status", "sessions"), ("dict check", "sessions"), ("dict remove", "sessions", "n"),
-            ("dict entry", "sessions", "ana"), ("dict renew", "sessions", "ana", "1h"), ("dict ttl", "sessions", "ana"), ("dict persist", "sessions", "ana"),
-            ("dict put", "sessions", "a", 1, "b", 2), ("dict remove", "sessions", "a", "b"), ("dict clear", "visitors"),
-            ("limiter allow", "visitors", "ana", 1, "1h"), ("limiter peek", "visitors", "ana", 1, "1h"), ("limiter reset", "visitors", "ana"),
-            ("dict save", "sessions", self.grid.path("entries")), ("dict load", "sessions", self.grid.path("entries")),
-            ("region create", "log/orders", "1MiB", "--node", 1), ("log append", "orders", "x"), ("log read", "orders"), ("log list", "orders"),
+            ("dict create", "visitors", "--nodes", "all"),
+            ("dict put", "sessions", "ana", "x"),
+            ("dict add", "sessions", "n", 5),
+            ("dict get", "sessions", "n"),
+            ("dict list", "sessions"),
+            ("dict status", "sessions"),
+            ("dict check", "sessions"),
+            ("dict remove", "sessions", "n"),
+            ("dict entry", "sessions", "ana"),
+            ("dict renew", "sessions", "ana", "1h"),
+            ("dict ttl", "sessions", "ana"),
+            ("dict persist", "sessions", "ana"),
+            ("dict put", "sessions", "a", 1, "b", 2),
+            ("dict remove", "sessions", "a", "b"),
+            ("dict clear", "visitors"),
+            ("limiter allow", "visitors", "ana", 1, "1h"),
+            ("limiter peek", "visitors", "ana", 1, "1h"),
+            ("limiter reset", "visitors", "ana"),
+            ("dict save", "sessions", self.grid.path("entries")),
+            ("dict load", "sessions", self.grid.path("entries")),
+            ("region create", "log/orders", "1MiB", "--node", 1),
+            ("log append", "orders", "x"),
+            ("log read", "orders"),
+            ("log list", "orders"),
             ("log status", "orders"),
-            ("region create", "jobs/mails", "1MiB", "--node", 1), ("jobs put", "mails", "x", "--attempts", 1), ("jobs list", "mails"), ("jobs status", "mails"),
-            ("jobs work", "mails", "--count", 1, "--", "false"), ("jobs failed", "mails"), ("jobs get", "mails", 1), ("jobs cancel", "mails", 1),
-            ("jobs put", "mails", "x", "--key", "k", "--every", "1h"), ("jobs remove", "mails", "--all"),
-            ("jobs retry", "mails"), ("jobs take", "mails"), ("region show", "jobs/mails"),
-            ("region grow", "jobs", "128KiB"), ("region show", "jobs"), ("region trust", "jobs"), ("region drop", "jobs"))
+            ("region create", "jobs/mails", "1MiB", "--node", 1),
+            ("jobs put", "mails", "x", "--attempts", 1),
+            ("jobs list", "mails"),
+            ("jobs status", "mails"),
+            ("jobs work", "mails", "--count", 1, "--", "false"),
+            ("jobs failed", "mails"),
+            ("jobs get", "mails", 1),
+            ("jobs cancel", "mails", 1),
+            ("jobs put", "mails", "x", "--key", "k", "--every", "1h"),
+            ("jobs remove", "mails", "--all"),
+            ("jobs retry", "mails"),
+            ("jobs take", "mails"),
+            ("region show", "jobs/mails"),
+            ("region grow", "jobs", "128KiB"),
+            ("region show", "jobs"),
+            ("region trust", "jobs"),
+            ("region drop", "jobs"),
+        )
         self.assertEqual({str(call[0]) for call in calls} | NOT_COVERED, set(commands()))
         for command, *operands in calls:
             for document in self.documents(*str(command).split(), *operands):
@@ -113,7 +215,11 @@ class Json(unittest.TestCase):
             golden: dict[str, list[str]] = json.load(file)
         snapshots = self.grid.path("snapshots")
         for command, members_then in golden.items():
-            words = shlex.split(command.replace("DIRECTORY", snapshots).replace("FILE", os.path.join(snapshots, min(os.listdir(snapshots)))))
+            words = shlex.split(
+                command.replace("DIRECTORY", snapshots).replace(
+                    "FILE", os.path.join(snapshots, min(os.listdir(snapshots)))
+                )
+            )
             now = set().union(*(shape(document) for document in self.documents(*words)))
             self.assertLessEqual(set(members_then), now, command)
 

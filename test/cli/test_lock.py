@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp lock: mutual exclusion, waiting, and exit status."""
+
 from __future__ import annotations
 
 import itertools
@@ -31,7 +32,17 @@ class LockTestCase(unittest.TestCase):
 class Lock(LockTestCase):
     def hold(self, location: str, *options: str) -> subprocess.Popen[bytes]:
         """Starts a command that holds the lock until its input is closed."""
-        process = start("lock", location, *options, "--", "sh", "-c", "echo running; read line", config=self.grid.config, stdin=subprocess.PIPE)
+        process = start(
+            "lock",
+            location,
+            *options,
+            "--",
+            "sh",
+            "-c",
+            "echo running; read line",
+            config=self.grid.config,
+            stdin=subprocess.PIPE,
+        )
         self.addCleanup(process.communicate)
         assert process.stdout
         self.assertEqual(process.stdout.readline(), b"running\n")
@@ -58,7 +69,9 @@ class Lock(LockTestCase):
         self.assertEqual((state["shared"], [one["name"] for one in state["holders"]]), (True, ["a", "b"]))
 
     def test_exit_status_is_that_of_the_command(self) -> None:
-        self.assertEqual([self.lock("ends", "--", "sh", "-c", line).returncode for line in ("exit 7", "kill -9 $$")], [7, 137])
+        self.assertEqual(
+            [self.lock("ends", "--", "sh", "-c", line).returncode for line in ("exit 7", "kill -9 $$")], [7, 137]
+        )
         self.assertEqual([self.lock("ends", "--", name).returncode for name in ("/no/such/program", "/")], [127, 126])
         self.assertEqual((self.lock("ends").returncode, self.lock("ends", "--").returncode), (2, 2))
         stopped = self.hold("ends")
@@ -92,11 +105,22 @@ class Lock(LockTestCase):
 
 
 class Termination(LockTestCase):
-    """However `mcomp lock` is killed or stopped, neither its command nor that command's children keep running without the lock."""
+    """However `mcomp lock` is killed or stopped, neither its command nor that command's children keep running without
+    the lock."""
 
     def start_with_child(self, location: str, line: str, *options: str) -> tuple[subprocess.Popen[bytes], list[int]]:
-        """Starts `mcomp lock`. Returns its process, and the pids of the lock holder, the command, and a child of the command."""
-        process = start("lock", location, *options, "--", "sh", "-c", f"{line}; sleep 1000 & echo $PPID $$ $!; wait", config=self.grid.config)
+        """Starts `mcomp lock`. Returns its process, and the pids of the lock holder, the command, and a child of the
+        command."""
+        process = start(
+            "lock",
+            location,
+            *options,
+            "--",
+            "sh",
+            "-c",
+            f"{line}; sleep 1000 & echo $PPID $$ $!; wait",
+            config=self.grid.config,
+        )
         self.addCleanup(process.communicate)
         self.addCleanup(process.kill)
         assert process.stdout
@@ -109,7 +133,16 @@ class Termination(LockTestCase):
             self.assertFalse(os.path.exists(f"/proc/{pid}"), pid)
 
     def test_signals(self) -> None:
-        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGRTMIN):
+        for number in (
+            signal.SIGHUP,
+            signal.SIGINT,
+            signal.SIGQUIT,
+            signal.SIGTERM,
+            signal.SIGUSR1,
+            signal.SIGUSR2,
+            signal.SIGALRM,
+            signal.SIGRTMIN,
+        ):
             with self.subTest(number):
                 process, pids = self.start_with_child("end", "ulimit -c 0")
                 process.send_signal(number)
@@ -134,7 +167,15 @@ class Termination(LockTestCase):
             process, pids = self.start_with_child(location, "true", "--lease", "9s")
             pid = process.pid if target == "supervisor" else pids[0]
             os.kill(pid, number)
-            cases.append((location, process, pids, pid, start("lock", location, "--wait", "11s", "--", "true", config=self.grid.config)))
+            cases.append(
+                (
+                    location,
+                    process,
+                    pids,
+                    pid,
+                    start("lock", location, "--wait", "11s", "--", "true", config=self.grid.config),
+                )
+            )
         for location, process, pids, pid, rival in cases:
             rival.communicate()
             self.assertEqual(rival.returncode, 4, f"{location} is free, and the command goes on")
@@ -149,7 +190,9 @@ class Termination(LockTestCase):
         config = self.grid.path("cable.cfg")
         with open(self.grid.config, encoding="utf-8") as old, open(config, "w", encoding="utf-8") as new:
             new.write(old.read().replace(f":{self.grid.port()}", f":{cable.number}"))
-        process = start("lock", "256", "--", "sh", "-c", "echo running; read line", config=config, stdin=subprocess.PIPE)
+        process = start(
+            "lock", "256", "--", "sh", "-c", "echo running; read line", config=config, stdin=subprocess.PIPE
+        )
         assert process.stdout
         self.assertEqual(process.stdout.readline(), b"running\n")
         cable.cut()

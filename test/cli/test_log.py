@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp log: its output, its effects and its errors."""
+
 from __future__ import annotations
 
 import json
@@ -40,11 +41,18 @@ class Log(unittest.TestCase):
         self.assertEqual(self.output("read", "orders", "--after", 2), '{"n": 1}\n')
         self.assertEqual(self.output("read", "orders", "--after", 3), "")
         self.assert_fails(1, "no entry 4", "read", "orders", "--after", 4)
-        self.assertRegex(self.output("list", "orders"), r'\A1\t20\d\d-\d\d-\d\dT[0-9:.]{12}Z\ta\\x09b\n2\t\S+\t5\n3\t\S+\t{"n": 1}\n\Z')
+        self.assertRegex(
+            self.output("list", "orders"),
+            r'\A1\t20\d\d-\d\d-\d\dT[0-9:.]{12}Z\ta\\x09b\n2\t\S+\t5\n3\t\S+\t{"n": 1}\n\Z',
+        )
         for command in ("read", "list"):
-            lines = [json.loads(line) for line in self.grid.mcomp("--json", "log", command, "orders").stdout.splitlines()]
-            self.assertEqual([(line["number"], line["type"], line["value"]) for line in lines],
-                             [(1, "text", "a\tb"), (2, "integer", "5"), (3, "json", '{"n": 1}')])
+            lines = [
+                json.loads(line) for line in self.grid.mcomp("--json", "log", command, "orders").stdout.splitlines()
+            ]
+            self.assertEqual(
+                [(line["number"], line["type"], line["value"]) for line in lines],
+                [(1, "text", "a\tb"), (2, "integer", "5"), (3, "json", '{"n": 1}')],
+            )
         self.assertRegex(self.output("status", "orders"), r"^entries 1 to 3, the oldest of 20\S+Z, 0 % full\n$")
         state = json.loads(self.grid.mcomp("--json", "log", "status", "orders").stdout)
         self.assertEqual((state["first"], state["last"], state["first_time"]), (1, 3, lines[0]["time"]))
@@ -59,7 +67,10 @@ class Log(unittest.TestCase):
         for text in ("new", "newer"):
             self.output("append", "orders", text)
             lines.append(reader.stdout.readline())
-        self.assertEqual([re.sub(r"\s", "", line if isinstance(line, str) else line.decode()) for line in lines], ["old", "new", "newer"])
+        self.assertEqual(
+            [re.sub(r"\s", "", line if isinstance(line, str) else line.decode()) for line in lines],
+            ["old", "new", "newer"],
+        )
         reader.send_signal(signal.SIGINT)
         self.assertNotEqual(reader.wait(), 0)
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Stored data and names chosen by users never send control sequences to a terminal."""
+
 from __future__ import annotations
 
 import json
@@ -24,7 +25,9 @@ class Terminals(unittest.TestCase):
 
     def terminal_output(self, *arguments: str) -> str:
         """Returns a command's output on a terminal, and asserts that it has no control characters."""
-        text: str = Terminal(*arguments, config=self.grid.config, stderr=True, columns=400, env={"NO_COLOR": "1"}).finish()
+        text: str = Terminal(
+            *arguments, config=self.grid.config, stderr=True, columns=400, env={"NO_COLOR": "1"}
+        ).finish()
         self.assertNotRegex(text, UNSAFE, arguments)
         return text
 
@@ -34,8 +37,14 @@ class Terminals(unittest.TestCase):
         self.grid.mcomp("log", "append", "l", HOSTILE)
         for form in ((), ("--json",)):
             self.grid.mcomp("jobs", "put", "q", HOSTILE)
-            for command in (("dict", "list", "d"), ("dict", "get", "d", HOSTILE), ("jobs", "list", "q"), ("jobs", "take", "q"), ("log", "list", "l"),
-                            ("log", "read", "l")):
+            for command in (
+                ("dict", "list", "d"),
+                ("dict", "get", "d", HOSTILE),
+                ("jobs", "list", "q"),
+                ("jobs", "take", "q"),
+                ("log", "list", "l"),
+                ("log", "read", "l"),
+            ):
                 self.assertIn("]0;title", self.terminal_output(*form, *command))
         for table in ("json", "csv", "tsv"):
             self.assertIn("]0;title", self.terminal_output("dict", "save", "d", "-", "--format", table))
@@ -48,8 +57,13 @@ class Terminals(unittest.TestCase):
         self.assertIn("]0;title", self.terminal_output("jobs", "put", "q", "x", "--key", HOSTILE))
         self.grid.mcomp("jobs", "work", "q", "--count", 1, "--", "sh", "-c", "cat >&2; exit 1")
         for form in ((), ("--json",)):
-            for command, count in ((("jobs", "get", "q", "1"), 3), (("jobs", "failed", "q"), 3 if form else 2), (("dict", "entry", "d", HOSTILE), 1),
-                                   (("dict", "get", "d", HOSTILE, HOSTILE + "x"), 3), (("dict", "list", "d", "--keys-only"), 1)):
+            for command, count in (
+                (("jobs", "get", "q", "1"), 3),
+                (("jobs", "failed", "q"), 3 if form else 2),
+                (("dict", "entry", "d", HOSTILE), 1),
+                (("dict", "get", "d", HOSTILE, HOSTILE + "x"), 3),
+                (("dict", "list", "d", "--keys-only"), 1),
+            ):
                 self.assertEqual(self.terminal_output(*form, *command).count("]0;title"), count, command)
 
     def test_text_stays_readable(self) -> None:
@@ -59,7 +73,10 @@ class Terminals(unittest.TestCase):
 
     def test_bytes_that_are_not_text(self) -> None:
         self.grid.mcomp("dict", "load", "d", "-", stdin=b'{"key": "k", "base64": "mzJK"}')
-        self.assertEqual((self.terminal_output("dict", "get", "d", "k"), self.terminal_output("dict", "list", "d")), ("\\x9b2J\n", "k\t\\x9b2J\n"))
+        self.assertEqual(
+            (self.terminal_output("dict", "get", "d", "k"), self.terminal_output("dict", "list", "d")),
+            ("\\x9b2J\n", "k\t\\x9b2J\n"),
+        )
         self.assertIn("standard output is a terminal", self.terminal_output("save", "0", "8", "-"))
 
     def test_names_of_clients_and_holders(self) -> None:
@@ -73,12 +90,20 @@ class Terminals(unittest.TestCase):
         self.assertNotRegex(self.grid.servers[0].log(), UNSAFE)
 
     def test_messages(self) -> None:
-        for command in (("dict", "get", HOSTILE, "k"), ("load", "0", HOSTILE), ("snapshot", "verify", HOSTILE), ("lock", "8", "--", HOSTILE)):
+        for command in (
+            ("dict", "get", HOSTILE, "k"),
+            ("load", "0", HOSTILE),
+            ("snapshot", "verify", HOSTILE),
+            ("lock", "8", "--", HOSTILE),
+        ):
             self.assertIn("]0;title", self.terminal_output(*command))
 
     def test_messages_show_invisible_characters(self) -> None:
         self.assertIn('"1\\u00a0KiB"', run("read", "0", "1\u00a0KiB", config=self.grid.config).stderr)
-        with open(self.grid.config, encoding="utf-8") as file, open(self.grid.path("other.cfg"), "w", encoding="utf-8") as other:
+        with (
+            open(self.grid.config, encoding="utf-8") as file,
+            open(self.grid.path("other.cfg"), "w", encoding="utf-8") as other,
+        ):
             other.write(file.read() + 'oplog { file = "ops.log\u200b" }\n')
         self.assertIn("invisible character U+200B", run("config", "check", config=other.name).stderr)
 

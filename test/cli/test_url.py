@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """How a command selects its grid: the precedence of options, MCOMP_URL and configuration files."""
+
 import os
 import unittest
 from unittest import mock
@@ -15,7 +16,8 @@ NOWHERE = "/nowhere/mcomp.cfg"
 
 class ConnectionStrings(unittest.TestCase):
     def setUp(self):
-        self.enterContext(mock.patch.dict(os.environ))  # a secured grid puts its administrator's certificate into the environment
+        # a secured grid puts its administrator's certificate into the environment
+        self.enterContext(mock.patch.dict(os.environ))
 
     def start(self, **options):
         return self.enterContext(Grid(nodes=2, **options))
@@ -27,7 +29,10 @@ class ConnectionStrings(unittest.TestCase):
 
     def test_option_overrides_url_variable_which_overrides_files(self):
         grids = [self.start() for _ in range(3)]
-        urls = [f"mcomp://127.0.0.1:{grid.port(1)}/{grid.name}?timeout={PATIENCE}&connect_timeout={PATIENCE}" for grid in grids]
+        urls = [
+            f"mcomp://127.0.0.1:{grid.port(1)}/{grid.name}?timeout={PATIENCE}&connect_timeout={PATIENCE}"
+            for grid in grids
+        ]
         for letter, grid in zip("abc", grids):
             grid.mcomp("write", 0, "--text", letter)
         files = {"MCOMP_CONFIG": grids[2].config}
@@ -61,13 +66,26 @@ class ConnectionStrings(unittest.TestCase):
             self.assertEqual((done.returncode, done.stdout), (code, ""))
             self.assertIn(text, done.stderr)
             self.assertNotIn("secret", done.stderr)
-        assert_fails(2, "connection string: unknown option \"timout\": did you mean timeout?", "--connect", "mcomp://a:1?timout=secret", "status")
+
+        assert_fails(
+            2,
+            'connection string: unknown option "timout": did you mean timeout?',
+            "--connect",
+            "mcomp://a:1?timout=secret",
+            "status",
+        )
         assert_fails(2, "MCOMP_URL: it has a user or a password", "status", MCOMP_URL="mcomp://ana:secret@a:1")
         assert_fails(2, "MCOMP_URL: write mcomp://HOST:PORT", "status", MCOMP_URL="a:1")
         assert_fails(2, "needs the file mcomp.cfg", "--connect", "mcomp://a:1", "config", "check")
         grid = self.start()
-        assert_fails(1, f'names grid "other", and the nodes belong to grid "{grid.name}"', "--timeout", PATIENCE, "status",
-               MCOMP_URL=f"mcomp://127.0.0.1:{grid.port()}/other?connect_timeout={PATIENCE_S}s")
+        assert_fails(
+            1,
+            f'names grid "other", and the nodes belong to grid "{grid.name}"',
+            "--timeout",
+            PATIENCE,
+            "status",
+            MCOMP_URL=f"mcomp://127.0.0.1:{grid.port()}/other?connect_timeout={PATIENCE_S}s",
+        )
 
 
 if __name__ == "__main__":

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests transactions on dictionaries, queues and logs of different nodes while servers and clients are killed. Clients move money between banks, and jobs to
-a dictionary and a log. The total must not change, each transfer must count once at both banks, and each job must be done exactly once.
+"""Tests transactions on dictionaries, queues and logs of different nodes while servers and clients are killed. Clients
+move money between banks, and jobs to a dictionary and a log. The total must not change, each transfer must count once
+at both banks, and each job must be done exactly once.
 
 Each program in the directory `across_nodes` is called with a task, a name and a number.
 
 usage: across_nodes.py, or by hand: MCOMP_ROUNDS=20 MCOMP_FAULTS=100 MCOMP_SEED=7 across_nodes.py -k two_copies"""
+
 from __future__ import annotations
 
 import json
@@ -29,13 +31,16 @@ ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
 FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"transfer": 200, "put": 80}
-ENDLESS = 10 ** 9
-REGION_NODES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}  # the node that holds each region
+ENDLESS = 10**9
+# the node that holds each region
+REGION_NODES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}
 
 
 class AcrossNodes(unittest.TestCase):
     def start(self, language: str, task: str, name: str, count: int) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen([*self.commands[language], task, name, str(count)], env=environment(self.grid.config))
+        process = subprocess.Popen(
+            [*self.commands[language], task, name, str(count)], env=environment(self.grid.config)
+        )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
@@ -60,9 +65,18 @@ class AcrossNodes(unittest.TestCase):
                 self.assertIsNone(process.poll())
                 process.kill()
                 process.wait()
-        victims = {(language, task): start_victim(language, task) for language in self.commands for task in ("work", "transfer")}
+
+        victims = {
+            (language, task): start_victim(language, task)
+            for language in self.commands
+            for task in ("work", "transfer")
+        }
         for number in range(ROUNDS):
-            running = [self.start(language, task, f"{language}-{number}", count) for language in self.commands for task, count in COUNTS.items()]
+            running = [
+                self.start(language, task, f"{language}-{number}", count)
+                for language in self.commands
+                for task, count in COUNTS.items()
+            ]
             for _ in range(FAULTS):
                 fail(rng.randrange(2))
                 victim = rng.choice(list(victims))
@@ -74,10 +88,15 @@ class AcrossNodes(unittest.TestCase):
                 stop_victims("transfer")
             self.assertEqual([process.wait() for process in running], [0] * len(running))
         self.assertGreater(killed, 0)
-        wait_until(lambda: grid.mcomp("jobs", "status", "mails").stdout.startswith(b"0 waiting, 0 delayed, 0 taken"), what="all jobs to be done")
+        wait_until(
+            lambda: grid.mcomp("jobs", "status", "mails").stdout.startswith(b"0 waiting, 0 delayed, 0 taken"),
+            what="all jobs to be done",
+        )
         stop_victims("work")
-        wait_until(lambda: not any(node["prepared"] for node in json.loads(grid.mcomp("status", "--json").stdout)),
-                   what="the transactions of killed clients to end")
+        wait_until(
+            lambda: not any(node["prepared"] for node in json.loads(grid.mcomp("status", "--json").stdout)),
+            what="the transactions of killed clients to end",
+        )
         self.check([f"{language}-{number}" for language in self.commands for number in range(ROUNDS)])
 
     def check(self, names: list[str]) -> None:
@@ -100,6 +119,7 @@ class AcrossNodes(unittest.TestCase):
         def kill(node: int) -> None:
             grid.kill(node)
             grid.start(node)
+
         with Grid(nodes=2, segment_size="32MiB") as grid:
             self.run_all(grid, kill)
 
@@ -107,6 +127,7 @@ class AcrossNodes(unittest.TestCase):
         def take_over(node: int) -> None:
             lose(grid, node, random.choice(["SIGKILL", "SIGSTOP"]))
             bring_back(grid, node)
+
         with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
 
@@ -114,6 +135,7 @@ class AcrossNodes(unittest.TestCase):
         def cut_power(node: int) -> None:
             grid.cut_power(node)
             grid.restart_with_power_cuts(node)
+
         with Journaled(nodes=2, segment_size="32MiB", seed=SEED) as grid:
             self.run_all(grid, cut_power)
 

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Clients without any configuration try 127.0.0.1:7100. Runs in a private network, so that it never meets a real grid there.
+"""Clients without any configuration try 127.0.0.1:7100. Runs in a private network, so that it never meets a real grid
+there.
 
-Each program in default_grid/ prints five bytes of node 1, or "missing: TEXT" for the error class of a missing mcomp.cfg, or "error: TEXT".
+Each program in default_grid/ prints five bytes of node 1, or "missing: TEXT" for the error class of a missing
+mcomp.cfg, or "error: TEXT".
 """
+
 import contextlib
 import os
 import pathlib
@@ -44,8 +47,15 @@ class DefaultGrid(unittest.TestCase):
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def run_program(self, command, **env):
-        return subprocess.run(command, cwd=self.directory, env={**environment(""), **NO_CONFIGURATION, **env}, capture_output=True, text=True,
-                              timeout=2 * PATIENCE_S, check=False)
+        return subprocess.run(
+            command,
+            cwd=self.directory,
+            env={**environment(""), **NO_CONFIGURATION, **env},
+            capture_output=True,
+            text=True,
+            timeout=2 * PATIENCE_S,
+            check=False,
+        )
 
     def mcomp(self, *arguments, **env):
         return self.run_program([program("mcomp"), "--timeout", PATIENCE, *arguments], **env)
@@ -89,15 +99,23 @@ class DefaultGrid(unittest.TestCase):
 
     def test_servers_and_some_commands_need_a_file(self):
         with start_default_grid():
-            for done in (self.run_program([program("mcompd")]), self.run_program([program("mcomp-snapd")]), self.mcomp("config", "check"),
-                         self.mcomp("cert", "list")):
+            for done in (
+                self.run_program([program("mcompd")]),
+                self.run_program([program("mcomp-snapd")]),
+                self.mcomp("config", "check"),
+                self.mcomp("cert", "list"),
+            ):
                 self.assertEqual(done.returncode, 1, done.args)
                 self.assertIn("--config or MCOMP_CONFIG", done.stderr)
 
     @unittest.skipIf(nbd.missing(), nbd.missing())
     def test_nbdkit_plugin(self):
         self.assertRegex(self.run_program(["nbdkit", "-U", "-", nbd.PLUGIN, "--run", "true"]).stderr, SUGGESTION)
-        with start_default_grid(), nbd.Nbdkit(nbd.PLUGIN, environment=NO_CONFIGURATION) as nbdkit, nbd.Disk(nbdkit) as disk:
+        with (
+            start_default_grid(),
+            nbd.Nbdkit(nbd.PLUGIN, environment=NO_CONFIGURATION) as nbdkit,
+            nbd.Disk(nbdkit) as disk,
+        ):
             self.assertEqual(disk.read(1 << 20, 5), b"hello")
 
 

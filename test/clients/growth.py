@@ -2,19 +2,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """The clients in Python, Go and JavaScript follow migrations, splits and added nodes.
 
-Each program in the directory `growth` has two handles of the grid, a busy and an idle one. It reads commands, answers each with a line of JSON, and exits if a
-call fails or returns wrong data. The dictionary "d" and the log "l" are shared, and each program has a queue with its own name.
+Each program in the directory `growth` has two handles of the grid, a busy and an idle one. It reads commands, answers
+each with a line of JSON, and exits if a call fails or returns wrong data. The dictionary "d" and the log "l" are
+shared, and each program has a queue with its own name.
 
     touch                    use the idle dictionary, queue and log; the number of the log's last entry
-    fill COUNT               store keys, with counters, transactions and a limiter. All of it happens in the middle of scans
-    check                    through the idle handle: [stored keys, length, three counters, requests that the limiter has counted]
+    fill COUNT               store keys, with counters, transactions and a limiter. All of it happens in the middle of
+                             scans
+    check                    through the idle handle: [stored keys, length, three counters, requests that the limiter
+                             has counted]
     clear, overflow          remove all keys; store keys until that fails, and answer with the error
     follow COUNT, followed   start a worker and a log reader; wait for the values that they got
     hold                     take a job and answer, block until the next line, finish the job and answer again
     refuse NODE              try to create a region on a node; answer with the error
-    create NODE, read NAME   create, write and grow the region PROGRAM-NODE; watch and read a region through the idle handle
+    create NODE, read NAME   create, write and grow the region PROGRAM-NODE; watch and read a region through the idle
+                             handle
     nodes                    [initial nodes, their size, all nodes, their size]
     grow NAME LENGTH, drop NAME, fetch SNAPSHOT PATH, restore PATH"""
+
 from __future__ import annotations
 
 import contextlib
@@ -73,16 +78,25 @@ class Growth(unittest.TestCase):
         cls.commands = {**found, "python": [*found["python"], "blocking"], "asyncio": [*found["python"], "asyncio"]}
 
     def start(self, grid: Grid, config: str | None = None) -> None:
-        """Starts the grid and the programs. These get a copy of mcomp.cfg that is never updated, unless `config` is "url"."""
+        """Starts the grid and the programs. These get a copy of mcomp.cfg that is never updated, unless `config` is
+        "url"."""
         self.enterContext(mock.patch.dict(os.environ))  # a secured grid exports its certificate
         self.grid = self.enterContext(grid)
         self.admin = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
-        self.programs = self.start_programs(f"mcomp://127.0.0.1:{grid.port(0)}" if config == "url" else shutil.copy(grid.config, grid.path("old.cfg")))
+        self.programs = self.start_programs(
+            f"mcomp://127.0.0.1:{grid.port(0)}" if config == "url" else shutil.copy(grid.config, grid.path("old.cfg"))
+        )
 
     def start_programs(self, config: str) -> list[Program]:
         started = []
         for name, command in self.commands.items():
-            process = subprocess.Popen([*command, name, config], env=environment(config), text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            process = subprocess.Popen(
+                [*command, name, config],
+                env=environment(config),
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+            )
             started.append(Program(name, self.enterContext(process)))
             self.addCleanup(process.kill)
         return started
@@ -103,7 +117,9 @@ class Growth(unittest.TestCase):
         """Checks in each language what all have stored with `fill`. Each check counts against the limiter."""
         keys = count * len(self.programs)
         for checks, program in enumerate(self.programs, 1):
-            self.assertEqual(program.run("check"), [keys, keys + 4, keys, -keys // 10, keys // 10, keys // 10 + checks], program.name)
+            self.assertEqual(
+                program.run("check"), [keys, keys + 4, keys, -keys // 10, keys // 10, keys // 10 + checks], program.name
+            )
 
     def move(self, name: str, length: int, mover: Program) -> None:
         """Has a program grow a structure that has no space where it is."""
@@ -114,7 +130,10 @@ class Growth(unittest.TestCase):
         self.wait_for_cleanup()
 
     def wait_for_cleanup(self) -> None:
-        wait_until(lambda: not any(info.name.startswith("migration/") for info in self.admin.regions()), what="the old region to be dropped")
+        wait_until(
+            lambda: not any(info.name.startswith("migration/") for info in self.admin.regions()),
+            what="the old region to be dropped",
+        )
 
     def occupy(self, node: int) -> None:
         """Leaves no gap of a MiB on the node."""
@@ -198,7 +217,8 @@ class Growth(unittest.TestCase):
             self.admin.jobs(program.name).put(value)
 
     def test_leases_follow(self) -> None:
-        """Each worker holds a job and blocks its event loop, while its queue moves to a node that it has never heard of."""
+        """Each worker holds a job and blocks its event loop, while its queue moves to a node that it has never heard
+        of."""
         self.start(Grid(nodes=1, segment_size=K, migration="full"))
         self.publish(1)
         self.run_all("hold")
@@ -220,6 +240,7 @@ class Growth(unittest.TestCase):
             (job,) = self.admin._steps_within(queue.query(wire.JOB_SCAN, {}), None).jobs
             remaining.append(job.due_ms)
             return remaining[-1] > remaining[-2]
+
         wait_until(was_renewed, what=f"the worker in {name} to renew its lease")
 
     def check_added_node(self) -> None:
@@ -230,7 +251,10 @@ class Growth(unittest.TestCase):
         addresses = self.run_all("create", node)
         self.assertEqual({address // K for address in addresses}, {node})
         for creator, address in zip(self.programs, addresses):
-            self.assertEqual(self.run_all("read", f"{creator.name}-{node}"), [[creator.name, 7, [4, 4], address]] * len(self.programs))
+            self.assertEqual(
+                self.run_all("read", f"{creator.name}-{node}"),
+                [[creator.name, 7, [4, 4], address]] * len(self.programs),
+            )
             self.assertEqual(self.grid.mcomp("read", f"{creator.name}-{node}", 2).stdout.decode(), creator.name[:2])
         totals = [[initial, initial * K, initial + 1, (initial + 1) * K]] * len(self.programs)
         self.assertEqual(self.run_all("nodes"), totals)
@@ -266,7 +290,8 @@ class Growth(unittest.TestCase):
                 self.assertEqual((snapshot.size, snapshot.region(f"python-{node}")[:6]), (3 * K, b"python"))
                 self.assertIn("dict-1/d", [info.name for info in snapshot.regions()])
             program.run("restore", early)
-            self.assertNotEqual(self.admin.read(address, 6), b"python")  # zeros, until the servers send a structure to the empty node
+            # zeros, until the servers send a structure to the empty node
+            self.assertNotEqual(self.admin.read(address, 6), b"python")
             self.assertEqual(program.run("check")[0], 0)
             program.run("restore", late)
         self.check_contents(300)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Checks the registry packages: their metadata, and that their links work outside the source tree."""
+
 import email
 import json
 import pathlib
@@ -36,8 +37,13 @@ class Packages(unittest.TestCase):
     def test_python(self):
         (wheel,) = self.folder.glob("*.whl")
         with zipfile.ZipFile(wheel) as file:
-            about = email.message_from_bytes(file.read(next(name for name in file.namelist() if name.endswith("/METADATA"))))
-        self.assertEqual((about["Name"], about["Version"], about["Description-Content-Type"]), ("mcomp", self.version, "text/markdown"))
+            about = email.message_from_bytes(
+                file.read(next(name for name in file.namelist() if name.endswith("/METADATA")))
+            )
+        self.assertEqual(
+            (about["Name"], about["Version"], about["Description-Content-Type"]),
+            ("mcomp", self.version, "text/markdown"),
+        )
         self.assertIn(f"Homepage, {ADDRESS}", about.get_all("Project-URL"))
         self.check_page(about.get_payload(decode=True).decode())
         with tarfile.open(self.folder / f"mcomp-{self.version}.tar.gz") as file:
@@ -46,8 +52,13 @@ class Packages(unittest.TestCase):
     def test_node(self):
         with tarfile.open(self.folder / f"mcomp-{self.version}.tgz") as file:
             about = json.load(file.extractfile("package/package.json"))
-            self.assertEqual((about["name"], about["version"], about["license"], about["homepage"]), ("mcomp", self.version, "Apache-2.0", ADDRESS))
-            self.assertLessEqual({"package/LICENSE", f"package/{about['types'].removeprefix('./')}"}, set(file.getnames()))
+            self.assertEqual(
+                (about["name"], about["version"], about["license"], about["homepage"]),
+                ("mcomp", self.version, "Apache-2.0", ADDRESS),
+            )
+            self.assertLessEqual(
+                {"package/LICENSE", f"package/{about['types'].removeprefix('./')}"}, set(file.getnames())
+            )
             self.check_page(file.extractfile("package/README.md").read().decode())
 
 

@@ -2,9 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: test/clients/pair_host.py
 
-Simulates a node with two server processes (copies = 2), and provides failover test cases for clients. The first line of standard output is JSON:
-"config", the path of an mcomp.cfg, and "cases". Each line of standard input is then a command, answered by one line: {"ok": RESULT} or
-{"error": TEXT}. Process 0 is the home process, and 1 is the second.
+Simulates a node with two server processes (copies = 2), and provides failover test cases for clients. The first line of
+standard output is JSON: "config", the path of an mcomp.cfg, and "cases". Each line of standard input is then a command,
+answered by one line: {"ok": RESULT} or {"error": TEXT}. Process 0 is the home process, and 1 is the second.
 
     ["reset"]              home serves, the bytes are zero, and all connections are closed: before each case
     ["serve", P]           P becomes the primary. The other process closes its connections as soon as it can respond
@@ -28,12 +28,14 @@ A case has a "name", a description in "about", "margin_ms" and "steps":
     {"call": "write"}                  write a byte to address 64
     {"call": "read"}                   read that byte
 
-A call succeeds, or has an "error": a list of acceptable statuses, "unknown": true if it may have taken effect, and words that its message "contains".
-Commands in "meanwhile" are sent while the call is in flight. "timeout_ms" sets its timeout, which is otherwise several minutes.
+A call succeeds, or has an "error": a list of acceptable statuses, "unknown": true if it may have taken effect, and
+words that its message "contains". Commands in "meanwhile" are sent while the call is in flight. "timeout_ms" sets its
+timeout, which is otherwise several minutes.
 
-If "margin_ms" is not 0, a stall of that length can make the case fail in two ways: a count is too high, or a call ends with a status that its step
-lists in "late". Only then may stall_host.py repeat the case.
+If "margin_ms" is not 0, a stall of that length can make the case fail in two ways: a count is too high, or a call ends
+with a status that its step lists in "late". Only then may stall_host.py repeat the case.
 """
+
 import contextlib
 import json
 import os
@@ -62,48 +64,176 @@ def add(before, *meanwhile):
 
 
 CASES = [
-    ("home_serves", "The other process is left alone as long as all is well.",
-     [{"open": True}, add(0), add(1), {"call": "write"}, {"call": "read"}, host("count", 1, "hello", ok=0)]),
-    ("second_serves", "The client comes when the second process has taken over.",
-     [host("serve", 1), {"open": True}, add(0), add(1)]),
-    ("second_serves_alone", "The same while the home process is gone.",
-     [host("serve", 1), host("kill", 0), {"open": True}, add(0)]),
-    ("second_serves_home_frozen", "The same while the home process is silent.",
-     [host("serve", 1), host("freeze", 0), {"open": True}, add(0)]),
-    ("connected", "The client knows one address, learns the other, and needs that.",
-     [{"connect": 0}, add(0), host("kill", 0), host("serve", 1), add(1)]),
-    ("connected_to_the_other", "The client knows the address of the process that does not serve.",
-     [{"connect": 1}, add(0), host("kill", 0), host("serve", 1), add(1)]),
-    ("killed", "The process that serves is killed, and the other takes over a while later.",
-     [{"open": True}, add(0), host("hold", 0), add(1, ("await", 0, "execute", 2), ("kill", 0), ("await", 1, "hello", 3), ("serve", 1)), add(2)]),
-    ("killed_and_back", "Each takes over from the other.",
-     [{"open": True}, add(0), host("kill", 0), host("serve", 1), add(1), host("start", 0), add(2), host("kill", 1), host("serve", 0), add(3)]),
-    ("frozen", "The process that serves falls silent, and the other takes over. The silent one then continues as the other's backup.",
-     [{"open": True}, add(0), host("freeze", 0), add(1, ("await", 1, "hello", 2), ("serve", 1)), host("thaw", 0), add(2)]),
-    ("frozen_read", "The same for a read, and for what follows.",
-     [{"open": True}, {"call": "read"}, host("freeze", 0), {"call": "read", "meanwhile": [["await", 1, "hello", 1], ["serve", 1]]}, {"call": "write"}]),
-    ("vanished", "The machine of the process that serves is gone, and closes no connection.",
-     [{"open": True}, add(0), host("vanish", 0), add(1, ("await", 1, "hello", 2), ("serve", 1)), add(2)]),
-    ("second_serves_home_vanished", "The client comes when that has happened.",
-     [host("serve", 1), host("vanish", 0), {"open": True}, add(0), {"call": "write"}]),
-    ("frozen_for_a_moment", "A silent process speaks again: nothing has happened, and the connection is the same.",
-     [{"open": True}, add(0), host("freeze", 0), add(1, ("await", 1, "hello", 2), ("thaw", 0)), add(2), host("count", 0, "hello", ok=1)]),
-    ("frozen_short_time_outs", "Calls that end sooner than anybody looks for the other process find it together.",
-     [{"open": True}, add(0), host("freeze", 0), host("serve", 1),
-      {"call": "read", "timeout_ms": 100, "error": ["DEADLINE_EXCEEDED", "UNAVAILABLE"], "late": ["OK"]}, add(1)]),
-    ("slow", "An answer that takes its time, while the process gives signs of life: the other one is not asked.",
-     [{"open": True}, add(0), host("slow", 0), add(1), host("count", 1, "hello", ok=0), host("count", 0, "hello", ok=1)]),
-    ("changed_in_order", "The process that serves refuses to begin anything, as its partner is to take over.",
-     [{"open": True}, add(0), host("refuse", 0), add(1, ("await", 1, "hello", 1), ("serve", 1)), {"call": "write"}]),
-    ("write_unanswered", "The silent process may have obeyed. What became of a plain write is unknown.",
-     [{"open": True}, {"call": "write"}, host("hold", 0),
-      {"call": "write", "meanwhile": [["await", 0, "write", 2], ["serve", 1]], "error": ["UNAVAILABLE"], "unknown": True}, {"call": "write"}]),
-    ("add_unanswered", "The same for an addition, which takes effect once.",
-     [{"open": True}, add(0), host("hold", 0), add(1, ("await", 0, "execute", 2), ("serve", 1)), add(2)]),
-    ("neither", "None of the two serves: the error says why of both.",
-     [{"open": True}, add(0), host("kill", 0),
-      {"call": "read", "timeout_ms": 1500, "error": ["UNAVAILABLE"], "contains": ["ADDRESS0", "ADDRESS1", "the other process"],
-       "late": ["UNAVAILABLE", "DEADLINE_EXCEEDED"]}, host("serve", 1), add(1)]),
+    (
+        "home_serves",
+        "The other process is left alone as long as all is well.",
+        [{"open": True}, add(0), add(1), {"call": "write"}, {"call": "read"}, host("count", 1, "hello", ok=0)],
+    ),
+    (
+        "second_serves",
+        "The client comes when the second process has taken over.",
+        [host("serve", 1), {"open": True}, add(0), add(1)],
+    ),
+    (
+        "second_serves_alone",
+        "The same while the home process is gone.",
+        [host("serve", 1), host("kill", 0), {"open": True}, add(0)],
+    ),
+    (
+        "second_serves_home_frozen",
+        "The same while the home process is silent.",
+        [host("serve", 1), host("freeze", 0), {"open": True}, add(0)],
+    ),
+    (
+        "connected",
+        "The client knows one address, learns the other, and needs that.",
+        [{"connect": 0}, add(0), host("kill", 0), host("serve", 1), add(1)],
+    ),
+    (
+        "connected_to_the_other",
+        "The client knows the address of the process that does not serve.",
+        [{"connect": 1}, add(0), host("kill", 0), host("serve", 1), add(1)],
+    ),
+    (
+        "killed",
+        "The process that serves is killed, and the other takes over a while later.",
+        [
+            {"open": True},
+            add(0),
+            host("hold", 0),
+            add(1, ("await", 0, "execute", 2), ("kill", 0), ("await", 1, "hello", 3), ("serve", 1)),
+            add(2),
+        ],
+    ),
+    (
+        "killed_and_back",
+        "Each takes over from the other.",
+        [
+            {"open": True},
+            add(0),
+            host("kill", 0),
+            host("serve", 1),
+            add(1),
+            host("start", 0),
+            add(2),
+            host("kill", 1),
+            host("serve", 0),
+            add(3),
+        ],
+    ),
+    (
+        "frozen",
+        "The process that serves falls silent, and the other takes over. The silent one then continues as the other's backup.",
+        [
+            {"open": True},
+            add(0),
+            host("freeze", 0),
+            add(1, ("await", 1, "hello", 2), ("serve", 1)),
+            host("thaw", 0),
+            add(2),
+        ],
+    ),
+    (
+        "frozen_read",
+        "The same for a read, and for what follows.",
+        [
+            {"open": True},
+            {"call": "read"},
+            host("freeze", 0),
+            {"call": "read", "meanwhile": [["await", 1, "hello", 1], ["serve", 1]]},
+            {"call": "write"},
+        ],
+    ),
+    (
+        "vanished",
+        "The machine of the process that serves is gone, and closes no connection.",
+        [{"open": True}, add(0), host("vanish", 0), add(1, ("await", 1, "hello", 2), ("serve", 1)), add(2)],
+    ),
+    (
+        "second_serves_home_vanished",
+        "The client comes when that has happened.",
+        [host("serve", 1), host("vanish", 0), {"open": True}, add(0), {"call": "write"}],
+    ),
+    (
+        "frozen_for_a_moment",
+        "A silent process speaks again: nothing has happened, and the connection is the same.",
+        [
+            {"open": True},
+            add(0),
+            host("freeze", 0),
+            add(1, ("await", 1, "hello", 2), ("thaw", 0)),
+            add(2),
+            host("count", 0, "hello", ok=1),
+        ],
+    ),
+    (
+        "frozen_short_time_outs",
+        "Calls that end sooner than anybody looks for the other process find it together.",
+        [
+            {"open": True},
+            add(0),
+            host("freeze", 0),
+            host("serve", 1),
+            {"call": "read", "timeout_ms": 100, "error": ["DEADLINE_EXCEEDED", "UNAVAILABLE"], "late": ["OK"]},
+            add(1),
+        ],
+    ),
+    (
+        "slow",
+        "An answer that takes its time, while the process gives signs of life: the other one is not asked.",
+        [
+            {"open": True},
+            add(0),
+            host("slow", 0),
+            add(1),
+            host("count", 1, "hello", ok=0),
+            host("count", 0, "hello", ok=1),
+        ],
+    ),
+    (
+        "changed_in_order",
+        "The process that serves refuses to begin anything, as its partner is to take over.",
+        [{"open": True}, add(0), host("refuse", 0), add(1, ("await", 1, "hello", 1), ("serve", 1)), {"call": "write"}],
+    ),
+    (
+        "write_unanswered",
+        "The silent process may have obeyed. What became of a plain write is unknown.",
+        [
+            {"open": True},
+            {"call": "write"},
+            host("hold", 0),
+            {
+                "call": "write",
+                "meanwhile": [["await", 0, "write", 2], ["serve", 1]],
+                "error": ["UNAVAILABLE"],
+                "unknown": True,
+            },
+            {"call": "write"},
+        ],
+    ),
+    (
+        "add_unanswered",
+        "The same for an addition, which takes effect once.",
+        [{"open": True}, add(0), host("hold", 0), add(1, ("await", 0, "execute", 2), ("serve", 1)), add(2)],
+    ),
+    (
+        "neither",
+        "None of the two serves: the error says why of both.",
+        [
+            {"open": True},
+            add(0),
+            host("kill", 0),
+            {
+                "call": "read",
+                "timeout_ms": 1500,
+                "error": ["UNAVAILABLE"],
+                "contains": ["ADDRESS0", "ADDRESS1", "the other process"],
+                "late": ["UNAVAILABLE", "DEADLINE_EXCEEDED"],
+            },
+            host("serve", 1),
+            add(1),
+        ],
+    ),
 ]
 
 
@@ -126,7 +256,7 @@ class Node:
         self.serving = 0
         self.memory = bytearray(K)
         self.sessions = {}  # client ID -> session number
-        self.answers = {}   # (session, lane) -> the last sequence number and its result
+        self.answers = {}  # (session, lane) -> the last sequence number and its result
 
     def execute(self, op, arguments):
         """Execute a request and return (status, result)."""
@@ -136,10 +266,10 @@ class Node:
         return (STATUS["OK"], result) if result is not None else (STATUS["UNIMPLEMENTED"], {})
 
     def do_read(self, arguments):
-        return {"read": {"data": bytes(self.memory[arguments["address"]:arguments["address"] + arguments["length"]])}}
+        return {"read": {"data": bytes(self.memory[arguments["address"] : arguments["address"] + arguments["length"]])}}
 
     def do_write(self, arguments):
-        self.memory[arguments["address"]:arguments["address"] + len(arguments["data"])] = arguments["data"]
+        self.memory[arguments["address"] : arguments["address"] + len(arguments["data"])] = arguments["data"]
         return {"write": {}}
 
     def do_multi(self, arguments):  # the Go client uses multi even for a single range
@@ -163,11 +293,13 @@ class Node:
         if sequence != name["sequence"]:
             items, answer = arguments["items"], b""
             for one in items["reads"]:
-                answer += self.memory[one["address"]:one["address"] + one["length"]]
+                answer += self.memory[one["address"] : one["address"] + one["length"]]
             for one in items["adds"]:
                 span = slice(one["address"], one["address"] + 8)
                 answer += self.memory[span]
-                self.memory[span] = ((int.from_bytes(self.memory[span], "little") + one["delta"]) % 2**64).to_bytes(8, "little")
+                self.memory[span] = ((int.from_bytes(self.memory[span], "little") + one["delta"]) % 2**64).to_bytes(
+                    8, "little"
+                )
             self.answers[name["session"], name["lane"]] = name["sequence"], answer
         return {"transaction": {"outcome": COMMITTED, "answer": bytes(answer)}}
 
@@ -252,8 +384,8 @@ class Process:
                         return
                     data += more
                     continue
-                request = decode("Request", memoryview(bytes(data[at:at + size])))
-                del data[:at + size]
+                request = decode("Request", memoryview(bytes(data[at : at + size])))
+                del data[: at + size]
                 op = next(name for name in request if name not in ("id", "timeout_ms", "region_epoch"))
                 if self.mode == "slow" and op not in ("hello", "status"):
                     threading.Timer(SLOW_S, self.answer, (connection, op, request)).start()
@@ -279,10 +411,28 @@ class Process:
             if op == "status":
                 status, result = STATUS["OK"], {"node_status": {"grid": "pair", "nodes": 1, "segment_size": K}}
             elif node.serving != self.number:
-                return {"status": STATUS["UNAVAILABLE"], "message": "the other process of this node serves it", "wrong_node": {**node.addresses}}
+                return {
+                    "status": STATUS["UNAVAILABLE"],
+                    "message": "the other process of this node serves it",
+                    "wrong_node": {**node.addresses},
+                }
             elif op == "hello":
-                status, result = STATUS["OK"], {"hello": {"protocol_version": 1, "grid": "pair", "segment_size": K, "nodes": 1, "max_message": K,
-                                                          "max_in_flight": 64, "segment_id": 1, "server": "pair", **node.addresses}}
+                status, result = (
+                    STATUS["OK"],
+                    {
+                        "hello": {
+                            "protocol_version": 1,
+                            "grid": "pair",
+                            "segment_size": K,
+                            "nodes": 1,
+                            "max_message": K,
+                            "max_in_flight": 64,
+                            "segment_id": 1,
+                            "server": "pair",
+                            **node.addresses,
+                        }
+                    },
+                )
             elif self.mode == "refuse":
                 return {"status": STATUS["UNAVAILABLE"], "message": "the node's other process is about to take over"}
             else:
@@ -348,10 +498,18 @@ def main():
     home, second = pair.addresses
     steps = json.dumps(CASES).replace("ADDRESS0", home).replace("ADDRESS1", second)
     with tempfile.NamedTemporaryFile("w", suffix=".cfg") as config:
-        config.write(f'grid = "pair"\nsegment_size = {K}\nnodes = 1\ncopies = 2\n'
-                     f'node 0 {{ address = "{home}"  second_address = "{second}" }}\n')
+        config.write(
+            f'grid = "pair"\nsegment_size = {K}\nnodes = 1\ncopies = 2\n'
+            f'node 0 {{ address = "{home}"  second_address = "{second}" }}\n'
+        )
         config.flush()
-        print_json({"config": config.name, "addresses": pair.addresses, "cases": [describe_case(*case) for case in json.loads(steps)]})
+        print_json(
+            {
+                "config": config.name,
+                "addresses": pair.addresses,
+                "cases": [describe_case(*case) for case in json.loads(steps)],
+            }
+        )
         for line in sys.stdin:
             try:
                 print_json({"ok": pair.execute(*json.loads(line))})

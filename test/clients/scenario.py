@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The format of the files in scenarios/, and the tagged values that runners exchange. See README.md."""
+
 from __future__ import annotations
 
 import json
@@ -9,11 +10,23 @@ import re
 from typing import Any, NamedTuple
 
 #: The positional parameters of each operation. All others are given by name.
-PARAMETERS = {operation: parameters.split() for operations, parameters in (
-    ("put add plant_entry push_unique", "name key value"), ("get pop remove renew allow ttl persist entry check double peek reset_limit", "name key"),
-    ("push append plant_job plant_event", "name value"), ("get_many remove_many", "name keys"), ("put_many", "name keys values"),
-    ("count items clear take done retry counts failed read state drop lookup cancel errors retry_failed remove_failed", "name"), ("take_any", "name second"),
-    ("transaction", "steps")) for operation in operations.split()}
+PARAMETERS = {
+    operation: parameters.split()
+    for operations, parameters in (
+        ("put add plant_entry push_unique", "name key value"),
+        ("get pop remove renew allow ttl persist entry check double peek reset_limit", "name key"),
+        ("push append plant_job plant_event", "name value"),
+        ("get_many remove_many", "name keys"),
+        ("put_many", "name keys values"),
+        (
+            "count items clear take done retry counts failed read state drop lookup cancel errors retry_failed remove_failed",
+            "name",
+        ),
+        ("take_any", "name second"),
+        ("transaction", "steps"),
+    )
+    for operation in operations.split()
+}
 GRIDS = {"MAIN": 0, "SECOND": 1, "FOREIGN": 2}
 
 
@@ -53,12 +66,25 @@ def nested(levels: int) -> Any:
 
 
 def operation(name: str) -> Any:
-    return lambda *arguments, **options: {"op": name, "grid": 0, **dict(zip(PARAMETERS[name], arguments, strict=True)), **options}
+    return lambda *arguments, **options: {
+        "op": name,
+        "grid": 0,
+        **dict(zip(PARAMETERS[name], arguments, strict=True)),
+        **options,
+    }
 
 
-NAMES = {"__builtins__": {"range": range, "str": str}, "nan": math.nan, "inf": math.inf, "nested": nested, **GRIDS,
-         "raw_text": lambda content: Raw("text", content), "raw_json": lambda content: Raw("json", content), **{name: operation(name) for name in PARAMETERS},
-         **{status: Failure(status) for status in ("INVALID_ARGUMENT", "NOT_FOUND", "FAILED_PRECONDITION", "OUT_OF_RANGE")}}
+NAMES = {
+    "__builtins__": {"range": range, "str": str},
+    "nan": math.nan,
+    "inf": math.inf,
+    "nested": nested,
+    **GRIDS,
+    "raw_text": lambda content: Raw("text", content),
+    "raw_json": lambda content: Raw("json", content),
+    **{name: operation(name) for name in PARAMETERS},
+    **{status: Failure(status) for status in ("INVALID_ARGUMENT", "NOT_FOUND", "FAILED_PRECONDITION", "OUT_OF_RANGE")},
+}
 
 
 def load(path: pathlib.Path) -> list[Scenario]:
@@ -79,11 +105,14 @@ def load(path: pathlib.Path) -> list[Scenario]:
             assert step
             variable, values, by_other, repeats, call, expected = step.groups()
             for names[variable or "_"] in names[values] if variable else [None]:
-                scenarios[-1].steps.append(Step(location, bool(by_other), bool(repeats), evaluate(call), evaluate(expected or "...")))
+                scenarios[-1].steps.append(
+                    Step(location, bool(by_other), bool(repeats), evaluate(call), evaluate(expected or "..."))
+                )
     return scenarios
 
 
 # ---- tagged values ----
+
 
 def tag(value: Any, encoding: str, json_as_text: bool) -> Any:
     """Return the value as a runner receives it. `encoding` is that of the language's strings."""
@@ -103,7 +132,8 @@ def tag(value: Any, encoding: str, json_as_text: bool) -> Any:
 
 
 def untag(tree: Any, encoding: str) -> Any:
-    """Return the value in a runner's reply. Malformed text and JSON become bytes, as in the clients whose strings cannot hold them."""
+    """Return the value in a runner's reply. Malformed text and JSON become bytes, as in the clients whose strings
+    cannot hold them."""
     if isinstance(tree, list):
         return [untag(member, encoding) for member in tree]
     if isinstance(tree, dict):
@@ -121,7 +151,8 @@ def untag(tree: Any, encoding: str) -> Any:
 
 
 def canonical(value: Any, in_json: bool = False) -> str:
-    """Return a text that is equal for equal values of equal types. Within lists and objects, 2.0 equals 2: Go and JavaScript do not tell them apart there."""
+    """Return a text that is equal for equal values of equal types. Within lists and objects, 2.0 equals 2: Go and
+    JavaScript do not tell them apart there."""
     if isinstance(value, dict):
         return "{" + ", ".join(sorted(f"{key!r}: {canonical(member, True)}" for key, member in value.items())) + "}"
     if isinstance(value, list):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs the scenarios in scenarios/ with each client, against a real grid. See README.md."""
+
 from __future__ import annotations
 
 import functools
@@ -64,18 +65,33 @@ class Runner:
 def runner_commands() -> dict[str, list[str]]:
     """Build the runners, and return the command of each."""
     commands = programs("runner")
-    return {**commands, "python": [*commands["python"], "blocking"], "asyncio": [*commands["python"], "asyncio"], "c": [program("scenario_runner")]}
+    return {
+        **commands,
+        "python": [*commands["python"], "blocking"],
+        "asyncio": [*commands["python"], "asyncio"],
+        "c": [program("scenario_runner")],
+    }
 
 
 class RightsByName(unittest.TestCase):
     def test_names(self) -> None:
         """All clients share one user's structures, under both spellings of a colon, and are refused another user's."""
         commands = runner_commands()
-        grid = self.enterContext(NamesGrid({user: f'names = "{user}:*"  quota = "16MiB"' for user in ("shop", "bank")}, nodes=2))
+        grid = self.enterContext(
+            NamesGrid({user: f'names = "{user}:*"  quota = "16MiB"' for user in ("shop", "bank")}, nodes=2)
+        )
         grid.mcomp_as("bank", "dict", "put", "bank:accounts", "ana", "100")
         for count, (name, command) in enumerate(commands.items(), 1):
-            with self.subTest(name), subprocess.Popen([*command, *[grid.config] * 3], env={**environment(grid.config), **grid.credentials("shop")},
-                                                      text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            with (
+                self.subTest(name),
+                subprocess.Popen(
+                    [*command, *[grid.config] * 3],
+                    env={**environment(grid.config), **grid.credentials("shop")},
+                    text=True,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                ) as process,
+            ):
                 runner, call = Runner(name, process), scenario.operation
                 self.assertEqual(runner.run(call("put")(f"shop:{name}", "k", count)), True, runner.message)
                 self.assertEqual(runner.run(call("get")(f"shop.-{name}", "k")), count, runner.message)
@@ -83,7 +99,9 @@ class RightsByName(unittest.TestCase):
                 runner.run(call("push")("shop:mails", name))
                 self.assertEqual(runner.run(call("counts")("shop:mails")), [count, 0, 0, 0], runner.message)
                 for other in ("bank:accounts", "bank:missing"):
-                    self.assertEqual(runner.run(call("get")(other, "ana")), Failure("PERMISSION_DENIED"), runner.message)
+                    self.assertEqual(
+                        runner.run(call("get")(other, "ana")), Failure("PERMISSION_DENIED"), runner.message
+                    )
                     self.assertIn("names", runner.message)
 
 
@@ -106,37 +124,51 @@ class Scenarios(unittest.TestCase):
         cls.admin = cls.enterClassContext(mcomp.Grid(cls.grid.config, timeout=PATIENCE_S))
         cls.runners = {}
         for name, command in commands.items():
-            process = subprocess.Popen([*command, cls.grid.config, second, foreign.config], env=environment(cls.grid.config), text=True,
-                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            process = subprocess.Popen(
+                [*command, cls.grid.config, second, foreign.config],
+                env=environment(cls.grid.config),
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+            )
             cls.runners[name] = Runner(name, cls.enterClassContext(process))
 
     def run_call(self, runner: Runner, call: dict[str, Any]) -> Any:
-        """Run a step. Operations that no client offers are run here: plant_* stores a value without validating it, as clients up to 0.3 did."""
+        """Run a step. Operations that no client offers are run here: plant_* stores a value without validating it, as
+        clients up to 0.3 did."""
         if call["op"] == "drop":
             return self.admin.drop_region(call["name"])
         if not call["op"].startswith("plant_"):
             return runner.run(call)
         name, key, value = call["name"], call.get("key", b""), {"value": {call["value"].type: call["value"].content}}
-        part, kind, fields = {"plant_entry": (self.admin.dict(name)._entries, "dict_put", {"key": key, **value}),
-                              "plant_job": (self.admin.jobs(name)._steps, "job_put", value),
-                              "plant_event": (self.admin.log(name)._events, "log_append", value)}[call["op"]]
+        part, kind, fields = {
+            "plant_entry": (self.admin.dict(name)._entries, "dict_put", {"key": key, **value}),
+            "plant_job": (self.admin.jobs(name)._steps, "job_put", value),
+            "plant_event": (self.admin.log(name)._events, "log_append", value),
+        }[call["op"]]
         return self.admin._steps_within(part.step(kind, fields, key=key), None)
 
     def check(self, runner: Runner, step: Step) -> None:
         expected = scenario.canonical(step.expected)
         if step.repeats:
-            wait_until(lambda: scenario.canonical(self.run_call(runner, step.call)) == expected, what=f"{step.location} with {runner.name}")
+            wait_until(
+                lambda: scenario.canonical(self.run_call(runner, step.call)) == expected,
+                what=f"{step.location} with {runner.name}",
+            )
             return
         result = self.run_call(runner, step.call)
         if isinstance(result, Failure) if step.expected is ... else scenario.canonical(result) != expected:
-            self.fail(f"{step.location} with {runner.name}: {step.call!r:.200}\n"
-                      f"expected {expected:.1000}\nbut got  {scenario.canonical(result):.1000} {runner.message}")
+            self.fail(
+                f"{step.location} with {runner.name}: {step.call!r:.200}\n"
+                f"expected {expected:.1000}\nbut got  {scenario.canonical(result):.1000} {runner.message}"
+            )
 
     def reset(self, *runners: Runner) -> None:
         for runner in runners:
             runner.run({"op": "reset"})
         for region in self.admin.regions():
-            if not re.match(r"dict-\d+/", region.name):  # further parts of a dictionary are dropped along with the first
+            # further parts of a dictionary are dropped along with the first
+            if not re.match(r"dict-\d+/", region.name):
                 self.admin.drop_region(region.name)
 
     def play(self, selected: Scenario) -> None:
@@ -152,25 +184,36 @@ class Scenarios(unittest.TestCase):
                     self.reset(first, other)
 
     def test_placement(self) -> None:
-        """All clients choose the node by the name, so a dictionary, a queue and a log of the same name are on one node."""
+        """All clients choose the node by the name, so a dictionary, a queue and a log of the same name are on one
+        node."""
         self.addCleanup(self.reset, *self.runners.values())
         for runner, suffix, operation in itertools.product(self.runners.values(), "ad", ("count", "counts", "state")):
             runner.run(scenario.operation(operation)(runner.name + suffix))
         regions = self.admin.regions()
         self.assertEqual(len(regions), 6 * len(self.runners))
         for region in regions:
-            self.assertEqual(region.address // self.admin.config.segment_size, zlib.crc32(region.name.partition("/")[2].encode()) % 2, region.name)
+            self.assertEqual(
+                region.address // self.admin.config.segment_size,
+                zlib.crc32(region.name.partition("/")[2].encode()) % 2,
+                region.name,
+            )
 
     def test_shell(self) -> None:
         """The command line has only some of the operations, so it has no runner."""
         self.addCleanup(self.reset, *self.runners.values())
-        for kind, text, value in (("text", "grün", "grün"), ("integer", str(-2**63), -2**63), ("real", "inf", float("inf")),
-                                  ("json", '[1234567890123456789,"\\u0000"]', [1234567890123456789, "\0"])):
+        for kind, text, value in (
+            ("text", "grün", "grün"),
+            ("integer", str(-(2**63)), -(2**63)),
+            ("real", "inf", float("inf")),
+            ("json", '[1234567890123456789,"\\u0000"]', [1234567890123456789, "\0"]),
+        ):
             self.grid.mcomp("dict", "put", "--type", kind, "--", "d", "shell", text)
             for name, runner in self.runners.items():
                 self.check(runner, Step(kind, False, False, scenario.operation("get")("d", "shell"), value))
                 self.check(runner, Step(kind, False, False, scenario.operation("put")("d", name, value), True))
-                self.assertEqual(self.grid.mcomp("dict", "get", "d", name).stdout.decode().replace(" ", ""), text + "\n")
+                self.assertEqual(
+                    self.grid.mcomp("dict", "get", "d", name).stdout.decode().replace(" ", ""), text + "\n"
+                )
         for command in (("dict", "put", "d", "x"), ("jobs", "put", "q"), ("log", "append", "l")):
             self.assertIn(b"not valid UTF-8", self.grid.mcomp(*command, "Gr\udcc3", check=False).stderr)
             self.assertNotEqual(self.grid.mcomp(*command, '"\\ud800"', "--type", "json", check=False).returncode, 0)

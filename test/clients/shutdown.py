@@ -1,15 +1,18 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Restarts the workers of each language with SIGTERM while jobs keep arriving: no job may be lost, fail or run twice. Also lets all languages schedule one
-periodic job.
+"""Restarts the workers of each language with SIGTERM while jobs keep arriving: no job may be lost, fail or run twice.
+Also lets all languages schedule one periodic job.
 
-The queues allow one attempt, so an attempt that a restart uses up leaves a failed job. Leases and grace periods last a day, so a job that is not returned stays
-taken, and the machine's speed does not matter. The programs in the directory `shutdown` have two commands:
+The queues allow one attempt, so an attempt that a restart uses up leaves a failed job. Leases and grace periods last a
+day, so a job that is not returned stays taken, and the machine's speed does not matter. The programs in the directory
+`shutdown` have two commands:
 
-    work QUEUE...               prints "start N" and "end N" for the job with the value N, and sleeps N % 3 ms in between
+    work QUEUE...               prints "start N" and "end N" for the job with the value N, and sleeps N % 3 ms in
+                                between
     schedule VALUE PERIOD_MS    schedules VALUE in the queue "ticks", with the key "tick"
 
 usage: shutdown.py [-k LANGUAGE]. There are 100 restarts for each language, or fewer with $MCOMP_TEST_SCALE; $MCOMP_SEED changes their timing."""
+
 import functools
 import itertools
 import os
@@ -49,9 +52,36 @@ def built_programs():
 
 def command(language, task, *arguments):
     if language == "shell" and task == "work":
-        return [program("mcomp"), "jobs", "work", "--timeout", PATIENCE, "--lease", "24h", "--grace", "24h", ",".join(arguments), "--", "sh", "-c", SHELL_JOB]
+        return [
+            program("mcomp"),
+            "jobs",
+            "work",
+            "--timeout",
+            PATIENCE,
+            "--lease",
+            "24h",
+            "--grace",
+            "24h",
+            ",".join(arguments),
+            "--",
+            "sh",
+            "-c",
+            SHELL_JOB,
+        ]
     if language == "shell":
-        return [program("mcomp"), "jobs", "schedule", "--timeout", PATIENCE, "--key", "tick", "--every", f"{arguments[1]}ms", "ticks", arguments[0]]
+        return [
+            program("mcomp"),
+            "jobs",
+            "schedule",
+            "--timeout",
+            PATIENCE,
+            "--key",
+            "tick",
+            "--every",
+            f"{arguments[1]}ms",
+            "ticks",
+            arguments[0],
+        ]
     if language in ("python", "asyncio"):
         path = os.path.join(TOP, "test", "clients", "shutdown", "main.py")
         return [sys.executable, path, "blocking" if language == "python" else language, task, *arguments]
@@ -64,9 +94,18 @@ class Base(unittest.TestCase):
         self.grid = self.enterContext(mcomp.Grid(self.servers.config, timeout=PATIENCE_S))
 
     def start(self, arguments, output):
-        bytecode_cache = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": os.path.join(BUILD, "clients", "pycache")}  # compiling would take most time
+        # compiling would take most time
+        bytecode_cache = {
+            "PYTHONDONTWRITEBYTECODE": "",
+            "PYTHONPYCACHEPREFIX": os.path.join(BUILD, "clients", "pycache"),
+        }
         with open(output, "ab") as file:
-            process = subprocess.Popen(arguments, env={**environment(self.servers.config), **bytecode_cache}, stdin=subprocess.DEVNULL, stdout=file)
+            process = subprocess.Popen(
+                arguments,
+                env={**environment(self.servers.config), **bytecode_cache},
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+            )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
@@ -91,7 +130,10 @@ class Restarts(Base):
         return next(values)
 
     def wait_for_output(self, process, output, size):
-        wait_until(lambda: output.stat().st_size > size or process.poll() is not None or self.finished.is_set(), what="the worker's next job")
+        wait_until(
+            lambda: output.stat().st_size > size or process.poll() is not None or self.finished.is_set(),
+            what="the worker's next job",
+        )
         self.assertFalse(self.finished.is_set(), "another thread of the test has failed")
 
     def restart(self, arguments, index):
@@ -108,7 +150,8 @@ class Restarts(Base):
             self.assertIsNone(process.poll(), "the worker has exited by itself")
             process.terminate()
             self.assertEqual(wait_for_end(process), 0)
-            if number % 5 == 0:  # an additional restart at about the time when the worker installs its handler and sends its first take
+            # an additional restart at about the time when the worker installs its handler and sends its first take
+            if number % 5 == 0:
                 process = self.start(arguments, output)
                 idle(min(startup_s, 1) * rng.uniform(0.5, 1))
                 process.terminate()
@@ -120,18 +163,29 @@ class Restarts(Base):
             producer = pool.submit(self.produce)
             producer.add_done_callback(lambda _: self.finished.set())
             try:
-                for worker in wait([pool.submit(self.restart, one, index) for index, one in enumerate(commands)], return_when=FIRST_EXCEPTION).done:
+                for worker in wait(
+                    [pool.submit(self.restart, one, index) for index, one in enumerate(commands)],
+                    return_when=FIRST_EXCEPTION,
+                ).done:
                     worker.result()
             finally:
                 self.finished.set()
                 count = producer.result()
-        self.assertEqual([queue.counts()[1:] for queue in self.queues], [(0, 0, 0)] * 2, "jobs are delayed, taken or failed")
+        self.assertEqual(
+            [queue.counts()[1:] for queue in self.queues], [(0, 0, 0)] * 2, "jobs are delayed, taken or failed"
+        )
         remaining = [job for queue in self.queues for job in iter(queue.take, None)]
         self.assertEqual([job for job in remaining if job.attempts != 1], [])
         done = set(range(count)) - {job.data for job in remaining}
         expected = Counter(f"{event} {value}" for value in done for event in ("start", "end"))
-        found = Counter(line for path in pathlib.Path(self.servers.directory).glob("worker-*.out") for line in path.read_text(encoding="utf-8").splitlines())
-        self.assertEqual((found - expected, expected - found), ({}, {}), "runs that were too many, and runs that are missing")
+        found = Counter(
+            line
+            for path in pathlib.Path(self.servers.directory).glob("worker-*.out")
+            for line in path.read_text(encoding="utf-8").splitlines()
+        )
+        self.assertEqual(
+            (found - expected, expected - found), ({}, {}), "runs that were too many, and runs that are missing"
+        )
         print(f"{RESTARTS} restarts, {len(done)} jobs ... ", end="", file=sys.stderr)
 
     def test_python(self):

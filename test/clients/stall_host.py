@@ -6,6 +6,7 @@ Runs repeat_if_stalled() of test/lib/stalls.py for a test case in another langua
 JSON: {"scale": N} requests an attempt, and {"error": TEXT} fails the case. If the attempt was late, send the reason as
 one line with a JSON string. Otherwise close standard input.
 """
+
 import json
 import os
 import sys

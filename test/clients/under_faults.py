@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs caches, limiters, sessions, logs and jobs in four languages while servers and workers are killed. Each job must be done exactly once, all counters
-must be right, no session may be stale, and each log must have all entries once and in order.
+"""Runs caches, limiters, sessions, logs and jobs in four languages while servers and workers are killed. Each job must
+be done exactly once, all counters must be right, no session may be stale, and each log must have all entries once and
+in order.
 
-Each program in the directory `under_faults` is called with a task, a name and a number, and fails if it reads a wrong value.
+Each program in the directory `under_faults` is called with a task, a name and a number, and fails if it reads a wrong
+value.
 
 usage: under_faults.py, or by hand: MCOMP_ROUNDS=20 MCOMP_FAULTS=100 MCOMP_SEED=7 under_faults.py -k two_copies"""
+
 from __future__ import annotations
 
 import os
@@ -29,8 +32,12 @@ FAULTS = int(os.environ.get("MCOMP_FAULTS", "3"))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"cache": 600, "limiter": 100, "sessions": 200, "log": 200, "put": 100}
 MAX_LINES = 10
-FUNCTIONS = {"main.py": r"^def {}\(.*\n((?:[ ].*\n)+)", "main.mjs": r"^    async {}\(\) {{\n((?:     .*\n)+)", "main.go": r"^func {}\(.*\n((?:\t.*\n)+)",
-             "c/main.c": r"^static void {}\(.*\n{{\n((?:[ ].*\n)+)"}
+FUNCTIONS = {
+    "main.py": r"^def {}\(.*\n((?:[ ].*\n)+)",
+    "main.mjs": r"^    async {}\(\) {{\n((?:     .*\n)+)",
+    "main.go": r"^func {}\(.*\n((?:\t.*\n)+)",
+    "c/main.c": r"^static void {}\(.*\n{{\n((?:[ ].*\n)+)",
+}
 
 
 class UnderFaults(unittest.TestCase):
@@ -43,7 +50,11 @@ class UnderFaults(unittest.TestCase):
     def start(self, language: str, task: str, name: str = "-") -> subprocess.Popen[bytes]:
         self.outputs.append(self.grid.path(f"{task}-{len(self.outputs)}.out"))
         with open(self.outputs[-1], "wb") as output:
-            process = subprocess.Popen([*self.commands[language], task, name, str(COUNTS.get(task, 0))], env=environment(self.grid.config), stdout=output)
+            process = subprocess.Popen(
+                [*self.commands[language], task, name, str(COUNTS.get(task, 0))],
+                env=environment(self.grid.config),
+                stdout=output,
+            )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
@@ -61,7 +72,9 @@ class UnderFaults(unittest.TestCase):
         self.grid = grid
         workers = {language: self.start(language, "work") for language in self.commands}
         for number in range(ROUNDS):
-            programs_now = [self.start(language, task, f"{language}-{number}") for language in self.commands for task in COUNTS]
+            programs_now = [
+                self.start(language, task, f"{language}-{number}") for language in self.commands for task in COUNTS
+            ]
             for _ in range(FAULTS):
                 if all(process.poll() is not None for process in programs_now):
                     break
@@ -73,7 +86,10 @@ class UnderFaults(unittest.TestCase):
                 self.faults += 1
             self.assertEqual([process.wait() for process in programs_now], [0] * len(programs_now))
         self.assertGreater(self.faults, 0)
-        wait_until(lambda: grid.mcomp("jobs", "status", "mails").stdout.startswith(b"0 waiting, 0 delayed, 0 taken"), what="all jobs to be done")
+        wait_until(
+            lambda: grid.mcomp("jobs", "status", "mails").stdout.startswith(b"0 waiting, 0 delayed, 0 taken"),
+            what="all jobs to be done",
+        )
         for worker in workers.values():
             self.assertIsNone(worker.poll())
             worker.kill()
@@ -83,22 +99,35 @@ class UnderFaults(unittest.TestCase):
     def check(self) -> None:
         """Check the final state."""
         languages = len(self.commands)
-        self.assertEqual(self.grid.mcomp("dict", "get", "sessions", "visits").stdout, b"%d\n" % (languages * ROUNDS * COUNTS["sessions"]))
+        self.assertEqual(
+            self.grid.mcomp("dict", "get", "sessions", "visits").stdout,
+            b"%d\n" % (languages * ROUNDS * COUNTS["sessions"]),
+        )
         self.assertEqual(self.lines("allowed"), {"allowed": 100})
         orders = self.grid.mcomp("log", "read", "orders").stdout.decode().splitlines()
         for writer in (f"{language}-{number}" for language in self.commands for number in range(ROUNDS)):
-            self.assertEqual([line for line in orders if line.startswith(f"{writer} ")], [f"{writer} {number}" for number in range(COUNTS["log"])])
-        jobs = {f"{language}-{number} {mail}" for language in self.commands for number in range(ROUNDS) for mail in range(COUNTS["put"])}
+            self.assertEqual(
+                [line for line in orders if line.startswith(f"{writer} ")],
+                [f"{writer} {number}" for number in range(COUNTS["log"])],
+            )
+        jobs = {
+            f"{language}-{number} {mail}"
+            for language in self.commands
+            for number in range(ROUNDS)
+            for mail in range(COUNTS["put"])
+        }
         sent = dict(line.split("\t") for line in self.grid.mcomp("dict", "list", "sent").stdout.decode().splitlines())
         self.assertEqual(set(sent), jobs)
         done = self.lines("done ")
         self.assertEqual([line for line, times in done.items() if times > 1 or line[5:] not in jobs], [])
-        self.assertGreaterEqual(len(done), len(jobs) - self.faults)  # a worker may be killed after finishing a job but before printing its line
+        # a worker may be killed after finishing a job but before printing its line
+        self.assertGreaterEqual(len(done), len(jobs) - self.faults)
 
     def test_one_copy(self) -> None:
         def kill(node: int) -> None:
             grid.kill(node)
             grid.start(node)
+
         with Grid(nodes=2, segment_size="32MiB") as grid:
             self.run_all(grid, kill)
 
@@ -106,6 +135,7 @@ class UnderFaults(unittest.TestCase):
         def take_over(node: int) -> None:
             lose(grid, node, self.random.choice(["SIGKILL", "SIGSTOP"]))
             bring_back(grid, node)
+
         with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
 

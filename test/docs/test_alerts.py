@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that each root cause raises exactly one alert of docs/prometheus/alerts.yaml. The rules are evaluated by the local promtool, or by one
-extracted from the Debian package prometheus."""
+"""Tests that each root cause raises exactly one alert of docs/prometheus/alerts.yaml. The rules are evaluated by the
+local promtool, or by one extracted from the Debian package prometheus."""
+
 import json
 import os
 import shutil
@@ -19,7 +20,9 @@ CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.
 
 
 def promtool():
-    found = shutil.which("promtool", path=os.pathsep.join((os.environ.get("PATH", ""), os.path.join(CACHE, "usr", "bin"))))
+    found = shutil.which(
+        "promtool", path=os.pathsep.join((os.environ.get("PATH", ""), os.path.join(CACHE, "usr", "bin")))
+    )
     if found:
         return found
     if not shutil.which("apt-get"):
@@ -50,12 +53,30 @@ class Server:
             self.series["mcomp_serves"] = int(serves)
         if serves:
             self.series |= {f'mcomp_info|grid="g",node="{node}",version="0.2.0"': 1, f'mcomp_segment_id|id="{node}"': 1}
-            self.series |= dict.fromkeys(("mcomp_memory_lost", "mcomp_state_unsafe", "mcomp_restore_state", "mcomp_transactions_in_doubt", "mcomp_jobs_waiting",
-                                          "mcomp_connections_refused_total", "mcomp_connections_broken_total", "mcomp_oplog_dropped_total"), 0)
+            self.series |= dict.fromkeys(
+                (
+                    "mcomp_memory_lost",
+                    "mcomp_state_unsafe",
+                    "mcomp_restore_state",
+                    "mcomp_transactions_in_doubt",
+                    "mcomp_jobs_waiting",
+                    "mcomp_connections_refused_total",
+                    "mcomp_connections_broken_total",
+                    "mcomp_oplog_dropped_total",
+                ),
+                0,
+            )
             self.series |= {"mcomp_certificate_remaining_seconds": 300 * 86400} | ({"mcomp_copies": 2} if two else {})
-        self.series |= {"mcomp_snapshot_process_up": 1, "mcomp_snapshot_interval_seconds": 600, "mcomp_snapshot_failures_total": 0,
-                        "mcomp_snapshot_without_copy": 0, "mcomp_snapshot_free_bytes": 1e9, "mcomp_snapshot_last_bytes": 1e6,
-                        "mcomp_snapshot_last_pause_seconds": 0.001, "mcomp_snapshot_last_timestamp_seconds": " ".join(str(60 * i) for i in range(MINUTES))}
+        self.series |= {
+            "mcomp_snapshot_process_up": 1,
+            "mcomp_snapshot_interval_seconds": 600,
+            "mcomp_snapshot_failures_total": 0,
+            "mcomp_snapshot_without_copy": 0,
+            "mcomp_snapshot_free_bytes": 1e9,
+            "mcomp_snapshot_last_bytes": 1e6,
+            "mcomp_snapshot_last_pause_seconds": 0.001,
+            "mcomp_snapshot_last_timestamp_seconds": " ".join(str(60 * i) for i in range(MINUTES)),
+        }
         self.set(**figures)
 
     def set(self, **figures):
@@ -64,14 +85,18 @@ class Server:
     def end(self, until=MINUTES):
         """Take the server down from BEGIN on, leaving only the `up` series."""
         for name, value in self.series.items():
-            self.series[name] = then(value, "_", until) if isinstance(value, (int, float)) else " ".join(value.split()[:BEGIN])
+            self.series[name] = (
+                then(value, "_", until) if isinstance(value, (int, float)) else " ".join(value.split()[:BEGIN])
+            )
         self.series["up"] = then(1, 0, until)
 
     def rows(self):
         for name, value in self.series.items():
             name, _, labels = name.partition("|")
-            yield {"series": f'{name}{{job="mcomp",instance="{self.instance}"{"," * bool(labels)}{labels}}}',
-                   "values": value if isinstance(value, str) else f"{value}x{MINUTES - 1}"}
+            yield {
+                "series": f'{name}{{job="mcomp",instance="{self.instance}"{"," * bool(labels)}{labels}}}',
+                "values": value if isinstance(value, str) else f"{value}x{MINUTES - 1}",
+            }
 
 
 def grid():
@@ -80,16 +105,33 @@ def grid():
 
 def grid_of_two():
     """Each machine also runs the previous node's second process, whose metrics report the same snapshot directory."""
-    return [Server(f"10.0.0.{node + 1}", node, two=True) for node in range(3)] + [Server(f"10.0.0.{node + 1}", node, 9711, two=True) for node in range(3)]
+    return [Server(f"10.0.0.{node + 1}", node, two=True) for node in range(3)] + [
+        Server(f"10.0.0.{node + 1}", node, 9711, two=True) for node in range(3)
+    ]
 
 
 class Alerts(unittest.TestCase):
     def check(self, servers, expected):
         """expected: {minute: names of the alerts that fire}."""
-        tests = [{"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{minute}m",
-                  "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in sorted(names)]} for minute, names in expected.items()]
-        document = {"rule_files": [RULES], "evaluation_interval": "1m",
-                    "tests": [{"interval": "1m", "input_series": [row for server in servers for row in server.rows()], "promql_expr_test": tests}]}
+        tests = [
+            {
+                "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                "eval_time": f"{minute}m",
+                "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in sorted(names)],
+            }
+            for minute, names in expected.items()
+        ]
+        document = {
+            "rule_files": [RULES],
+            "evaluation_interval": "1m",
+            "tests": [
+                {
+                    "interval": "1m",
+                    "input_series": [row for server in servers for row in server.rows()],
+                    "promql_expr_test": tests,
+                }
+            ],
+        }
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
             json.dump(document, file)
             file.flush()
@@ -104,7 +146,11 @@ class Alerts(unittest.TestCase):
         servers = grid()
         servers[1].end()
         for server in (servers[0], servers[2]):
-            server.set(transactions_in_doubt=then(0, 3), snapshot_failures_total=then(0, 50), snapshot_last_timestamp_seconds=then(0, 60 * BEGIN))
+            server.set(
+                transactions_in_doubt=then(0, 3),
+                snapshot_failures_total=then(0, 50),
+                snapshot_last_timestamp_seconds=then(0, 60 * BEGIN),
+            )
         self.check(servers, {minute: ("McompNodeDown",) for minute in (25, 40, 60, 90, 119)})
 
     def test_a_machine_with_two_processes_is_down(self):
@@ -148,13 +194,21 @@ class Alerts(unittest.TestCase):
         servers[0].set(snapshot_failures_total=" ".join(str(max(0, i - BEGIN)) for i in range(MINUTES)))
         for server in servers:
             server.set(snapshot_last_timestamp_seconds=" ".join(str(60 * min(i, BEGIN)) for i in range(MINUTES)))
-        self.check(servers, {30: ("McompSnapshotProcessDown",), 45: ("McompSnapshotProcessDown",), 60: ("McompSnapshotOld",), 119: ("McompSnapshotOld",)})
+        self.check(
+            servers,
+            {
+                30: ("McompSnapshotProcessDown",),
+                45: ("McompSnapshotProcessDown",),
+                60: ("McompSnapshotOld",),
+                119: ("McompSnapshotOld",),
+            },
+        )
 
     def test_a_power_cut(self):
         servers = grid()
         for server in servers:
             server.set(memory_lost=then(0, 1, 30))
-            name, = (name for name in server.series if name.startswith("mcomp_segment_id"))
+            (name,) = (name for name in server.series if name.startswith("mcomp_segment_id"))
             server.series |= {name: then(1, "_", end="_"), 'mcomp_segment_id|id="new"': then("_", 1, end=1)}
         self.check(servers, {25: ("McompMemoryLost",), 32: ("McompMemoryNew",), 50: ()})
 
@@ -163,7 +217,7 @@ class Alerts(unittest.TestCase):
         servers = grid()
         for server in servers:
             server.set(journal_whole=1, journal_failed=0)
-            name, = (name for name in server.series if name.startswith("mcomp_segment_id"))
+            (name,) = (name for name in server.series if name.startswith("mcomp_segment_id"))
             server.series |= {name: then(1, "_", end="_"), 'mcomp_segment_id|id="new"': then("_", 1, end=1)}
         self.check(servers, {25: (), 32: (), 50: ()})
 
@@ -181,13 +235,20 @@ class Alerts(unittest.TestCase):
     def test_a_machine_with_two_copies_was_restarted(self):
         """Its memory is new, but nothing is lost."""
         servers = grid_of_two()
-        servers[1].series |= {'mcomp_segment_id|id="1"': then(1, "_", end="_"), 'mcomp_segment_id|id="new"': then("_", 1, end=1)}
+        servers[1].series |= {
+            'mcomp_segment_id|id="1"': then(1, "_", end="_"),
+            'mcomp_segment_id|id="new"': then("_", 1, end=1),
+        }
         self.check(servers, {25: (), 40: ()})
 
     def test_what_concerns_all_nodes_is_told_once(self):
-        for figures, name in (({"certificate_remaining_seconds": 86400}, "McompCertificateEnds"), ({"restore_state": 1}, "McompRestoring"),
-                              ({"transactions_in_doubt": 1}, "McompTransactionsInDoubt"), ({"snapshot_without_copy": 2}, "McompSnapshotWithoutCopy"),
-                              ({"connections_broken_total": " ".join(str(10 * i) for i in range(MINUTES))}, "McompBrokenConnections")):
+        for figures, name in (
+            ({"certificate_remaining_seconds": 86400}, "McompCertificateEnds"),
+            ({"restore_state": 1}, "McompRestoring"),
+            ({"transactions_in_doubt": 1}, "McompTransactionsInDoubt"),
+            ({"snapshot_without_copy": 2}, "McompSnapshotWithoutCopy"),
+            ({"connections_broken_total": " ".join(str(10 * i) for i in range(MINUTES))}, "McompBrokenConnections"),
+        ):
             servers = grid()
             for server in servers:
                 server.set(**figures)
@@ -200,33 +261,57 @@ class Alerts(unittest.TestCase):
             'mcomp_queue_jobs|address="0x10",state="waiting"': 7,
             'mcomp_queue_jobs|address="0x10",state="failed"': then(0, 3, 40),
             'mcomp_structure_damaged|address="0x20",kind="dictionary"': 0,
-            'mcomp_structure_refused_total|address="0x20",kind="dictionary"': " ".join(str(0 if i < 50 else 1 if i < 60 else 5 * i) for i in range(MINUTES))}
+            'mcomp_structure_refused_total|address="0x20",kind="dictionary"': " ".join(
+                str(0 if i < 50 else 1 if i < 60 else 5 * i) for i in range(MINUTES)
+            ),
+        }
         servers[1].series |= {'mcomp_structure_damaged|address="0x30",kind="cache"': then(0, 1, 30)}
-        servers[2].series |= {f'mcomp_region_info|address="{address}",name="{name}"': 1
-                              for address, name in (("0x10", "jobs/mails"), ("0x20", "dict/sessions"), ("0x30", "dict/pages"))}
-        self.check(servers, {15: (), 24: ("McompDictionaryDamaged",), 28: ("McompDictionaryDamaged", "McompJobsFailed"), 38: ("McompJobsFailed",), 45: (),
-                             58: (), 80: ("McompDictionaryFull",)})
+        servers[2].series |= {
+            f'mcomp_region_info|address="{address}",name="{name}"': 1
+            for address, name in (("0x10", "jobs/mails"), ("0x20", "dict/sessions"), ("0x30", "dict/pages"))
+        }
+        self.check(
+            servers,
+            {
+                15: (),
+                24: ("McompDictionaryDamaged",),
+                28: ("McompDictionaryDamaged", "McompJobsFailed"),
+                38: ("McompJobsFailed",),
+                45: (),
+                58: (),
+                80: ("McompDictionaryFull",),
+            },
+        )
 
     def test_the_grid_fills_up(self):
         servers = grid()
         servers[2].set(capacity_bytes=1000, capacity_free_bytes=then(500, 100))
         self.check(servers, {40: ()})  # nothing needs to grow
         refused = " ".join(str(max(0, 5 * (i - 60))) for i in range(MINUTES))
-        servers[0].series |= {'mcomp_structure_room_bytes|address="0x20",kind="dictionary"': 100,
-                              'mcomp_structure_refused_total|address="0x20",kind="dictionary"': refused}
+        servers[0].series |= {
+            'mcomp_structure_room_bytes|address="0x20",kind="dictionary"': 100,
+            'mcomp_structure_refused_total|address="0x20",kind="dictionary"': refused,
+        }
         servers[2].series['mcomp_region_info|address="0x20",name="dict/sessions"'] = 1
         self.check(servers, {15: (), 40: ("McompGridNearlyFull",), 80: ("McompDictionaryFull",)})
 
     def test_a_quota_is_nearly_used(self):
         servers = grid()
-        for user, limit, used_bytes, used_names in (("shop", 1000, then(100, 800, 40), 1), ("bank", "Inf " * MINUTES, 1e12, then(1, 79, 60, 80))):
+        for user, limit, used_bytes, used_names in (
+            ("shop", 1000, then(100, 800, 40), 1),
+            ("bank", "Inf " * MINUTES, 1e12, then(1, 79, 60, 80)),
+        ):
             figures = {"bytes": limit, "used_bytes": used_bytes, "names": 100, "used_names": used_names}
             servers[2].series |= {f'mcomp_quota_{name}|user="{user}"': value for name, value in figures.items()}
         self.check(servers, {15: (), 22: (), 30: ("McompQuotaNearlyUsed",), 50: (), 70: ("McompQuotaNearlyUsed",)})
 
     def test_the_directory_fills_up_or_has_suspect_entries(self):
         servers = grid()
-        servers[2].set(directory_entries=1008, directory_used_entries=then(800, 810, 40), directory_suspect_entries=then(0, 0, 60, 2))
+        servers[2].set(
+            directory_entries=1008,
+            directory_used_entries=then(800, 810, 40),
+            directory_suspect_entries=then(0, 0, 60, 2),
+        )
         self.check(servers, {15: (), 30: ("McompDirectoryNearlyFull",), 50: (), 70: ("McompRegionsSuspect",)})
 
     def test_a_node_cannot_join(self):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Checks that every mcomp, mcompd and mcomp-snapd command in the docs exists and accepts the options shown."""
+
 import functools
 import re
 import subprocess
@@ -42,7 +43,7 @@ def problems(name, *words):
     words, command = list(words), [name]
     if name == "mcomp":
         while words and (words[0].startswith("-") or words[0] == "help"):
-            del words[:2 if words[0] in BEFORE_COMMAND else 1]
+            del words[: 2 if words[0] in BEFORE_COMMAND else 1]
         while words and len(command) < 3 and help_of(*command, words[0]) not in ("", help_of(*command)):
             command.append(words.pop(0))
         if len(command) == 1 and words and re.fullmatch(r"[a-z]+", words[0]):
@@ -64,7 +65,9 @@ class Commands(unittest.TestCase):
         self.assertGreater(count, COMMANDS_MIN)
 
     def test_what_is_wrong_is_found(self):
-        self.assertEqual(list(problems("mcomp", "--json", "snapshot", "now", "--soon")), ["mcomp snapshot now has no option --soon"])
+        self.assertEqual(
+            list(problems("mcomp", "--json", "snapshot", "now", "--soon")), ["mcomp snapshot now has no option --soon"]
+        )
         self.assertEqual(list(problems("mcomp", "-c", "x.cfg", "reed", "0")), ["there is no command reed"])
         self.assertEqual(list(problems("mcompd", "--config=x", "--forget")), ["mcompd has no option --forget"])
 

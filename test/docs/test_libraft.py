@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Checks that the build, scripts/install-deps and the Debian package agree on the supported libraft versions."""
+
 import os
 import re
 import subprocess
@@ -20,8 +21,11 @@ if(TARGET libraft)
 endif()
 """
 # Pretends that all packages are installed, libraft in version $RAFT, and that no others are available.
-TOOLS = {"dpkg-query": '#!/bin/sh\ncase "$*" in *Version*) echo "$RAFT";; *) echo "install ok installed";; esac\n',
-         "apt-get": '#!/bin/sh\necho "E: no network"\nexit 1\n', "apt-cache": "#!/bin/sh\n"}
+TOOLS = {
+    "dpkg-query": '#!/bin/sh\ncase "$*" in *Version*) echo "$RAFT";; *) echo "install ok installed";; esac\n',
+    "apt-get": '#!/bin/sh\necho "E: no network"\nexit 1\n',
+    "apt-cache": "#!/bin/sh\n",
+}
 
 
 class Versions(unittest.TestCase):
@@ -36,7 +40,9 @@ class Versions(unittest.TestCase):
             file.write(text)
 
     def run_tool(self, *command: str, **environment: str) -> str:
-        done = subprocess.run(command, cwd=TOP, env={**os.environ, **environment}, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, cwd=TOP, env={**os.environ, **environment}, capture_output=True, text=True, check=False
+        )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
@@ -44,8 +50,20 @@ class Versions(unittest.TestCase):
         self.write("probe/CMakeLists.txt", PROJECT.format(top=os.path.abspath(TOP)))
         self.write("raft/libraft.a", "")
         for version, is_right in VERSIONS.items():
-            self.write("raft/raft.pc", f"libdir={self.folder}/raft\nName: raft\nDescription: none\nVersion: {version}\nLibs: -L${{libdir}} -lraft\n")
-            said = self.run_tool("cmake", "-G", "Ninja", "-S", f"{self.folder}/probe", "-B", f"{self.folder}/build", PKG_CONFIG_PATH=f"{self.folder}/raft")
+            self.write(
+                "raft/raft.pc",
+                f"libdir={self.folder}/raft\nName: raft\nDescription: none\nVersion: {version}\nLibs: -L${{libdir}} -lraft\n",
+            )
+            said = self.run_tool(
+                "cmake",
+                "-G",
+                "Ninja",
+                "-S",
+                f"{self.folder}/probe",
+                "-B",
+                f"{self.folder}/build",
+                PKG_CONFIG_PATH=f"{self.folder}/raft",
+            )
             self.assertEqual("with copies = 2" in said, is_right, said)
             self.assertEqual(f"needs libraft 0.22.x, and this is {version}" in said, not is_right, said)
 
@@ -54,14 +72,23 @@ class Versions(unittest.TestCase):
             self.write(f"bin/{name}", text)
             os.chmod(f"{self.folder}/bin/{name}", 0o755)
         for version, is_right in VERSIONS.items():
-            said = self.run_tool("scripts/install-deps", "build", PATH=f"{self.folder}/bin:{os.environ['PATH']}", RAFT=f"{version}-1", MCOMP_SKIP_DEPS="")
+            said = self.run_tool(
+                "scripts/install-deps",
+                "build",
+                PATH=f"{self.folder}/bin:{os.environ['PATH']}",
+                RAFT=f"{version}-1",
+                MCOMP_SKIP_DEPS="",
+            )
             self.assertEqual(f"needs libraft 0.22.x, not {version}-1:" in said, not is_right, said)
 
     def test_debian_package(self) -> None:
         with open(f"{TOP}/debian/control", encoding="utf-8") as file:
             bounds = re.findall(r"libraft-dev \((\S+) (\S+)\)", file.read())
         for version, is_right in VERSIONS.items():
-            fits = [subprocess.run(["dpkg", "--compare-versions", f"{version}-1", *bound], check=False).returncode == 0 for bound in bounds]
+            fits = [
+                subprocess.run(["dpkg", "--compare-versions", f"{version}-1", *bound], check=False).returncode == 0
+                for bound in bounds
+            ]
             self.assertEqual(len(bounds) == 2 and all(fits), is_right, f"{version}: {bounds}")
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs the code of docs/use/local-grid.md with pytest, go test and node --test."""
+
 import importlib.util
 import os
 import pathlib
@@ -67,10 +68,23 @@ class Snippets(unittest.TestCase):
         (directory / "tmp").mkdir()
         for name, text in files.items():
             (directory / name).write_text(text, encoding="utf-8")
-        environment = dict(os.environ, PATH=os.pathsep.join([os.path.dirname(program("mcomp")), os.environ["PATH"]]), TMPDIR=str(directory / "tmp"),
-                           PYTHONPATH=str(TOP / "clients" / "python"), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
-        done = subprocess.run(command, cwd=directory, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=4 * PATIENCE_S,
-                              check=False)
+        environment = dict(
+            os.environ,
+            PATH=os.pathsep.join([os.path.dirname(program("mcomp")), os.environ["PATH"]]),
+            TMPDIR=str(directory / "tmp"),
+            PYTHONPATH=str(TOP / "clients" / "python"),
+            PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
+        )
+        done = subprocess.run(
+            command,
+            cwd=directory,
+            env=environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=4 * PATIENCE_S,
+            check=False,
+        )
         self.assertEqual(done.returncode, 0, done.stdout)
         self.assertEqual(list((directory / "tmp").glob("mcomp-*")), [])
         return done.stdout
@@ -79,7 +93,12 @@ class Snippets(unittest.TestCase):
     def test_python(self):
         package = tomllib.loads((TOP / "clients" / "python" / "pyproject.toml").read_text(encoding="utf-8"))
         (plugin,) = package["project"]["entry-points"]["pytest11"].values()
-        self.assertIn("4 passed", self.run_tests({"test_grid.py": find_block("python") + MORE_PYTHON}, sys.executable, "-m", "pytest", "-p", plugin))
+        self.assertIn(
+            "4 passed",
+            self.run_tests(
+                {"test_grid.py": find_block("python") + MORE_PYTHON}, sys.executable, "-m", "pytest", "-p", plugin
+            ),
+        )
 
     @unittest.skipUnless(shutil.which("go"), "needs Go")
     def test_go(self):
@@ -88,7 +107,10 @@ class Snippets(unittest.TestCase):
 
     @unittest.skipUnless(shutil.which("node"), "needs Node")
     def test_javascript(self):
-        self.assertRegex(self.run_tests({"grid.test.mjs": find_block("js") + JAVASCRIPT_TEST}, "node", "--test", "grid.test.mjs"), r"\bpass 1\b")
+        self.assertRegex(
+            self.run_tests({"grid.test.mjs": find_block("js") + JAVASCRIPT_TEST}, "node", "--test", "grid.test.mjs"),
+            r"\bpass 1\b",
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs recipes of the manual. Those that could lose data by continuing after a failure, such as rolling restarts, must stop or retry."""
+"""Runs recipes of the manual. Those that could lose data by continuing after a failure, such as rolling restarts, must
+stop or retry."""
+
 import glob
 import os
 import pathlib
@@ -37,13 +39,22 @@ class Recipes(unittest.TestCase):
         log = os.path.join(folder, "calls")
         with open(log, "w", encoding="utf-8"):
             pass
-        subprocess.run(["bash", "-c", command], env={"PATH": f"{folder}:/usr/bin:/bin", "CALLS": log, "FAILS": str(fails)}, stdin=subprocess.DEVNULL,
-                       capture_output=True, check=False)
+        subprocess.run(
+            ["bash", "-c", command],
+            env={"PATH": f"{folder}:/usr/bin:/bin", "CALLS": log, "FAILS": str(fails)},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            check=False,
+        )
         with open(log, encoding="utf-8") as file:
             return file.read().splitlines()
 
     def test_loops_over_nodes_do_not_go_on_after_a_failure(self):
-        loops = [(page, command) for page, command in commands() if command.startswith("for ") and re.search(r"\b(kubectl|docker)\b", command)]
+        loops = [
+            (page, command)
+            for page, command in commands()
+            if command.startswith("for ") and re.search(r"\b(kubectl|docker)\b", command)
+        ]
         self.assertGreaterEqual(len(loops), 6)
         with tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             for name in ("kubectl", "docker", "sleep"):
@@ -56,7 +67,11 @@ class Recipes(unittest.TestCase):
                 self.assertGreaterEqual(len(well), 6, (page, command))
                 for fails in range(1, len(well) + 1):
                     calls = self.calls(folder, command, fails)
-                    self.assertIn(calls[fails:fails + 1], ([], calls[fails - 1:fails]), f"{page}: after a failed `{calls[fails - 1]}`")
+                    self.assertIn(
+                        calls[fails : fails + 1],
+                        ([], calls[fails - 1 : fails]),
+                        f"{page}: after a failed `{calls[fails - 1]}`",
+                    )
 
     def test_each_wait_names_its_time(self):
         for page, command in commands():
@@ -65,7 +80,11 @@ class Recipes(unittest.TestCase):
 
     def test_one_line_for_shared_memory_has_all_options(self):
         """Only the first line for a directory applies, and `defaults` would remove its protection."""
-        lines = [(page, line) for page, command in commands() for line in re.findall(r"tmpfs /dev/shm tmpfs [\w,=.]+ 0 0", command)]
+        lines = [
+            (page, line)
+            for page, command in commands()
+            for line in re.findall(r"tmpfs /dev/shm tmpfs [\w,=.]+ 0 0", command)
+        ]
         self.assertEqual(len(lines), 1, lines)
         self.assertIn("nosuid,nodev", lines[0][1])
 
@@ -79,8 +98,16 @@ class Sessions(unittest.TestCase):
         self.environment.pop("MCOMP_URL", None)
 
     def shell(self, script):
-        done = subprocess.run(["bash", "-ec", script], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              timeout=2 * PATIENCE_S, check=False)
+        done = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=self.folder,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=2 * PATIENCE_S,
+            check=False,
+        )
         self.assertEqual(done.returncode, 0, script + done.stdout + done.stderr)
         return done.stdout
 
@@ -96,11 +123,18 @@ class Sessions(unittest.TestCase):
     @unittest.skipUnless(shutil.which("jq"), "needs jq")
     def test_failover_on_one_machine(self):
         page = pathlib.Path(DOCS, "run", "two-copies.md").read_text(encoding="utf-8")
-        start, *steps = re.findall(r"^\$ (.*)", re.search(r"^## Trying it on one machine$(.*?)^## ", page, re.S | re.M).group(1), re.M)
+        start, *steps = re.findall(
+            r"^\$ (.*)", re.search(r"^## Trying it on one machine$(.*?)^## ", page, re.S | re.M).group(1), re.M
+        )
         ready = pathlib.Path(self.folder, "grid.json")
-        with subprocess.Popen(["bash", "-c", f"exec {start} --free-ports --size 8MiB"], cwd=self.folder, env=self.environment) as grid:
+        with subprocess.Popen(
+            ["bash", "-c", f"exec {start} --free-ports --size 8MiB"], cwd=self.folder, env=self.environment
+        ) as grid:
             try:
-                wait_until(lambda: ready.exists() and ready.read_text(encoding="utf-8").endswith("\n"), what="the grid's description")
+                wait_until(
+                    lambda: ready.exists() and ready.read_text(encoding="utf-8").endswith("\n"),
+                    what="the grid's description",
+                )
                 prelude = ["trap 'kill -CONT $pid' EXIT", f'mcomp() {{ command mcomp --timeout {PATIENCE} "$@"; }}']
                 self.assertRegex(self.shell("\n".join(prelude + steps)), r"hello\Z")
             finally:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs the programs of docs/start/examples.md in all languages together, while killing some of them."""
+
 import contextlib
 import functools
 import http.client
@@ -25,7 +26,11 @@ BUILD = os.path.abspath(os.environ.get("MCOMP_BUILD", "build/release"))
 def python(task):
     """Return the command for a task's program, or None if it cannot run here."""
     needed = ("google", "numpy") if task == "share_array" else ("google",)
-    return [sys.executable, os.path.join(TOP, "clients", "python", "examples", task + ".py")] if all(map(importlib.util.find_spec, needed)) else None
+    return (
+        [sys.executable, os.path.join(TOP, "clients", "python", "examples", task + ".py")]
+        if all(map(importlib.util.find_spec, needed))
+        else None
+    )
 
 
 def c(task):
@@ -37,8 +42,18 @@ def c(task):
 def go_folder():
     """Build the programs with the same options as most other tests, to share the compiler cache."""
     folder = tempfile.TemporaryDirectory(prefix="mcomp-tasks-")
-    subprocess.run(["go", "build", "-o", folder.name + "/", *(f"./examples/{task}" for task in ("share_array", "job_queue", "leader", "sessions"))], check=True,
-                   cwd=os.path.join(TOP, "clients", "go"), env=dict(os.environ, GOFLAGS="-ldflags=-w"))
+    subprocess.run(
+        [
+            "go",
+            "build",
+            "-o",
+            folder.name + "/",
+            *(f"./examples/{task}" for task in ("share_array", "job_queue", "leader", "sessions")),
+        ],
+        check=True,
+        cwd=os.path.join(TOP, "clients", "go"),
+        env=dict(os.environ, GOFLAGS="-ldflags=-w"),
+    )
     return folder
 
 
@@ -49,33 +64,46 @@ def go(task):
 @functools.lru_cache(maxsize=None)
 def can_run_javascript():
     """Reuse the build of the client's tests, or create it for them."""
-    done = subprocess.run([os.path.join(TOP, "clients", "node", "test", "run"), "--build"], env=dict(os.environ, MCOMP_BUILD=BUILD), check=False)
+    done = subprocess.run(
+        [os.path.join(TOP, "clients", "node", "test", "run"), "--build"],
+        env=dict(os.environ, MCOMP_BUILD=BUILD),
+        check=False,
+    )
     if done.returncode != case.EXIT_SKIPPED:
         done.check_returncode()
     return done.returncode == 0
 
 
 def javascript(task):
-    return ["node", os.path.join(BUILD, "clients", "node", "clients", "node", "examples", task + ".mjs")] if can_run_javascript() else None
+    return (
+        ["node", os.path.join(BUILD, "clients", "node", "clients", "node", "examples", task + ".mjs")]
+        if can_run_javascript()
+        else None
+    )
 
 
 LANGUAGES = (python, c, go, javascript)
+
 
 class Tasks(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="16MiB"))
-        cls.environment = dict(os.environ, MCOMP_CONFIG=cls.grid.config, PYTHONPATH=os.path.join(TOP, "clients", "python"))
+        cls.environment = dict(
+            os.environ, MCOMP_CONFIG=cls.grid.config, PYTHONPATH=os.path.join(TOP, "clients", "python")
+        )
 
     def programs(self, task):
         """Return one program per language, substituting other languages for those that cannot run here."""
         programs = [program for program in (language(task) for language in LANGUAGES) if program]
         if not programs:
             self.skipTest("no client can be run here")
-        return (programs * len(LANGUAGES))[:len(LANGUAGES)]
+        return (programs * len(LANGUAGES))[: len(LANGUAGES)]
 
     def start(self, program, *arguments):
-        process = subprocess.Popen([*program, *map(str, arguments)], env=self.environment, stdout=subprocess.PIPE, text=True)
+        process = subprocess.Popen(
+            [*program, *map(str, arguments)], env=self.environment, stdout=subprocess.PIPE, text=True
+        )
         self.addCleanup(process.stdout.close)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -94,7 +122,9 @@ class Tasks(unittest.TestCase):
     def test_share_an_array(self):
         programs = self.programs("share_array")
         killed = self.start(programs[0])
-        wait_until(lambda: self.grid.mcomp("read", "table.done", 400, check=False).stdout.count(1) > 2, what="the first rows")
+        wait_until(
+            lambda: self.grid.mcomp("read", "table.done", 400, check=False).stdout.count(1) > 2, what="the first rows"
+        )
         killed.kill()
         for process in [self.start(program) for program in programs]:
             self.assertEqual(float(self.output(process)), 249500250000)
@@ -122,11 +152,16 @@ class Tasks(unittest.TestCase):
             worker.kill()
         workers = [self.start(program, "work") for program in programs]
         total += sum(number * number for number in range(1, 901))
-        wait_until(lambda: self.squares() >= total, what="the last job, which is free when the lease of a worker has ended")
+        wait_until(
+            lambda: self.squares() >= total, what="the last job, which is free when the lease of a worker has ended"
+        )
         for worker in workers:
             self.assertIsNone(worker.poll())
             worker.kill()
-        self.assertEqual((self.squares(), self.grid.mcomp("jobs", "status", "squares").stdout), (total, b"0 waiting, 0 delayed, 0 taken, 0 failed\n"))
+        self.assertEqual(
+            (self.squares(), self.grid.mcomp("jobs", "status", "squares").stdout),
+            (total, b"0 waiting, 0 delayed, 0 taken, 0 failed\n"),
+        )
 
     def test_elect_a_leader(self):
         candidates = [self.start(program, name) for name, program in enumerate(self.programs("leader"))]
@@ -140,7 +175,8 @@ class Tasks(unittest.TestCase):
             counted = [int(line.split()[1]) for line in [first_line, *leader.stdout] if line.endswith("\n")]
             self.assertIn(counted[0] - 1, possible_counts)
             self.assertEqual(counted, list(range(counted[0], counted[-1] + 1)))
-            possible_counts = [counted[-1], counted[-1] + 1]  # It may have been killed after counting but before printing its line.
+            # It may have been killed after counting but before printing its line.
+            possible_counts = [counted[-1], counted[-1] + 1]
         self.assertIn(self.number("count"), possible_counts)
 
     def answers(self, port):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Checks that systemd understands every line of the service files and ignores none."""
+
 import configparser
 import os
 import re
@@ -24,10 +25,13 @@ class Units(unittest.TestCase):
             parser = configparser.ConfigParser(interpolation=None, strict=False)
             parser.optionxform = str
             parser.read_string(text_of(unit))
-            self.assertEqual((parser["Unit"]["StartLimitIntervalSec"], parser["Service"]["Restart"]), ("0", "on-failure"))
+            self.assertEqual(
+                (parser["Unit"]["StartLimitIntervalSec"], parser["Service"]["Restart"]), ("0", "on-failure")
+            )
 
     def test_servers_get_enough_file_descriptors(self):
-        """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two copies."""
+        """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two
+        copies."""
         gateway = 4096 + 104 + 8 * (4 + 5 * 256)
         for unit in ("mcompd@", "mcompd-second@"):
             limit = re.search(r"^LimitNOFILE=(\d+)$", text_of(unit), re.M).group(1)
@@ -39,8 +43,17 @@ class Units(unittest.TestCase):
             for unit in UNITS:
                 with open(os.path.join(folder, f"{unit}.service"), "w", encoding="utf-8") as file:
                     file.write(text_of(unit).replace(f"ExecStart=/usr/local/bin/{unit[:-1]}", "ExecStart=/bin/true"))
-            done = subprocess.run(["systemd-analyze", "verify", "--man=no", *(os.path.join(folder, f"{unit}0.service") for unit in UNITS)],
-                                  capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [
+                    "systemd-analyze",
+                    "verify",
+                    "--man=no",
+                    *(os.path.join(folder, f"{unit}0.service") for unit in UNITS),
+                ],
+                capture_output=True,
+                text=True,
+                check=False,
+            )
             self.assertEqual([line for line in done.stderr.splitlines() if folder in line or "mcomp" in line], [])
 
 

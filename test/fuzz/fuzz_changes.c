@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes the change records that a primary sends. A copy must apply or reject each record, and a takeover must find the copy valid or report the error.
- * Input: a list of ranges, each with a kind (enum target), a 2-byte offset, a 1-byte length and the data. An END range closes a record. */
+/* Fuzzes the change records that a primary sends. A copy must apply or reject each record, and a takeover must find the
+ * copy valid or report the error. Input: a list of ranges, each with a kind (enum target), a 2-byte offset, a 1-byte
+ * length and the data. An END range closes a record. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +22,18 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
-enum target { DATA, WRITES, TRANSACTIONS, HEADER, OVERFLOW_AREA, OVERFLOW_FREED, COMPARED, ANYWHERE, END, TARGET_COUNT };
+enum target {
+    DATA,
+    WRITES,
+    TRANSACTIONS,
+    HEADER,
+    OVERFLOW_AREA,
+    OVERFLOW_FREED,
+    COMPARED,
+    ANYWHERE,
+    END,
+    TARGET_COUNT
+};
 
 struct records {
     _Alignas(8) uint8_t bytes[BYTES_MAX];
@@ -40,9 +52,16 @@ static struct segment *open_segment(bool follows)
 {
     static char grid[32];
     snprintf(grid, sizeof grid, "fuzz-%u", test_run_id());
-    const struct segment_options options = {.grid = grid, .second = true, .copies = true, .nodes = 2, .size = 65536 + PAGE_BYTES, .writers = 1,
+    const struct segment_options options = {.grid = grid,
+                                            .second = true,
+                                            .copies = true,
+                                            .nodes = 2,
+                                            .size = 65536 + PAGE_BYTES,
+                                            .writers = 1,
                                             .redo_bytes = follows ? changes_record_max(WRITE_BYTES) : WRITE_BYTES,
-                                            .record_bytes = changes_record_max(WRITE_BYTES), .follow = follows, .opens_again = true};
+                                            .record_bytes = changes_record_max(WRITE_BYTES),
+                                            .follow = follows,
+                                            .opens_again = true};
     struct segment *segment;
     struct err err;
     enum mcomp_status code = segment_open(&segment, &options, &err);
@@ -52,23 +71,31 @@ static struct segment *open_segment(bool follows)
 
 static uint64_t range_offset(const struct segment *segment, enum target target, uint64_t position)
 {
-    static const enum layout_kind kinds[] = {[DATA] = LAYOUT_DATA, [WRITES] = LAYOUT_WRITES, [TRANSACTIONS] = LAYOUT_TRANSACTIONS};
+    static const enum layout_kind kinds[] = {
+        [DATA] = LAYOUT_DATA, [WRITES] = LAYOUT_WRITES, [TRANSACTIONS] = LAYOUT_TRANSACTIONS};
     const struct layout_fixed *fixed = &segment->header->fixed;
     switch (target) {
     case DATA:
     case WRITES:
-    case TRANSACTIONS: return layout_section(fixed->section, fixed->section_count, kinds[target])->offset + position;
-    case HEADER: return change_fields[position % CHANGE_FIELDS].offset;
-    case OVERFLOW_AREA: return CHANGE_OVERFLOW | position;
-    case OVERFLOW_FREED: return CHANGE_OVERFLOW | CHANGE_ZEROS | position * PAGE_BYTES;
-    case COMPARED: return CHANGE_COMPARE | position;
-    default: return position << 48 | position; /* any combination of the flag bits */
+    case TRANSACTIONS:
+        return layout_section(fixed->section, fixed->section_count, kinds[target])->offset + position;
+    case HEADER:
+        return change_fields[position % CHANGE_FIELDS].offset;
+    case OVERFLOW_AREA:
+        return CHANGE_OVERFLOW | position;
+    case OVERFLOW_FREED:
+        return CHANGE_OVERFLOW | CHANGE_ZEROS | position * PAGE_BYTES;
+    case COMPARED:
+        return CHANGE_COMPARE | position;
+    default:
+        return position << 48 | position; /* any combination of the flag bits */
     }
 }
 
 static void end_record(struct records *records, struct record_builder *parts)
 {
-    size_t ranges = parts->ranges * sizeof parts->range[0], bytes = (sizeof(struct change_record) + ranges + parts->bytes + 7) / 8 * 8;
+    size_t ranges = parts->ranges * sizeof parts->range[0],
+           bytes = (sizeof(struct change_record) + ranges + parts->bytes + 7) / 8 * 8;
     if (bytes <= sizeof records->bytes - records->count) {
         struct change_record *record = (void *)(records->bytes + records->count);
         memset(record, 0, bytes);
@@ -96,7 +123,8 @@ static void make_records(struct records *records, const struct segment *segment,
         }
         bool follow = target != OVERFLOW_FREED;
         length = !follow || length <= left ? length : left;
-        parts.range[parts.ranges++] = (struct change_range){range_offset(segment, target, position), follow ? length : length * PAGE_BYTES};
+        parts.range[parts.ranges++] =
+            (struct change_range){range_offset(segment, target, position), follow ? length : length * PAGE_BYTES};
         if (!follow)
             continue;
         memcpy(parts.data + parts.bytes, at, length);
@@ -115,8 +143,10 @@ static void decide_all(struct segment *segment)
         struct lane_view view;
         segment_session_lock(segment, session);
         segment_lane_view(segment, session, lane, &view);
-        const struct lane_id id = {.session = session, .lane = lane, .generation = view.generation, .sequence = view.sequence};
-        enum segment_outcome outcome = lane % 2 ? segment_commit(segment, 0, &id, true) : segment_abort(segment, &id, LANE_FORCED, true);
+        const struct lane_id id = {
+            .session = session, .lane = lane, .generation = view.generation, .sequence = view.sequence};
+        enum segment_outcome outcome =
+            lane % 2 ? segment_commit(segment, 0, &id, true) : segment_abort(segment, &id, LANE_FORCED, true);
         MC_ASSERT(outcome == SEGMENT_DONE);
         segment_session_unlock(segment, session);
     }

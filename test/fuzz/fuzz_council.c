@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes council messages, tables and log entries. Nothing may crash, and accepted input must survive a round trip. The first byte selects the kind of
- * input: entries, a table, or messages to a member, each prefixed by a 1-byte sender and a 2-byte length. */
+/* Fuzzes council messages, tables and log entries. Nothing may crash, and accepted input must survive a round trip. The
+ * first byte selects the kind of input: entries, a table, or messages to a member, each prefixed by a 1-byte sender and
+ * a 2-byte length. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -105,7 +106,12 @@ static void fuzz_messages(const uint8_t *bytes, size_t count)
     char folder[64], file[96];
     struct err err;
     snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%u", test_run_id());
-    const struct consensus_options options = {.config = &config, .self = 0, .directory = folder, .entry = entry_cb, .save = save_cb, .load = load_cb,
+    const struct consensus_options options = {.config = &config,
+                                              .self = 0,
+                                              .directory = folder,
+                                              .entry = entry_cb,
+                                              .save = save_cb,
+                                              .load = load_cb,
                                               .leader = leader_cb};
     struct engine engine = {.options = &options, .send = send_cb, .store = {.directory_fd = -1, .fd = -1}};
     MC_ASSERT(engine_open(&engine, &err) == MCOMP_OK);

@@ -19,7 +19,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 static void visit(void *arg, uint64_t hash, const struct dict_entry *entry)
 {
     uint64_t *sum = arg;
-    *sum += hash + entry->key[entry->key_bytes - 1] + (entry->value.bytes ? entry->value.data[entry->value.bytes - 1] : 0);
+    *sum +=
+        hash + entry->key[entry->key_bytes - 1] + (entry->value.bytes ? entry->value.data[entry->value.bytes - 1] : 0);
 }
 
 static void visit_piece(void *arg, const struct dict_piece *piece)
@@ -29,7 +30,8 @@ static void visit_piece(void *arg, const struct dict_piece *piece)
 }
 
 /** Treats the step's key as the ID of a piece of a long value, and looks up the piece and its owner. */
-static void probe_long_value(const struct dict *dict, const uint8_t *block, const struct dict_step *step, uint64_t now_ms, struct dict_change *change)
+static void probe_long_value(const struct dict *dict, const uint8_t *block, const struct dict_step *step,
+                             uint64_t now_ms, struct dict_change *change)
 {
     struct dict_piece piece = {0};
     struct dict_value value;
@@ -38,7 +40,8 @@ static void probe_long_value(const struct dict *dict, const uint8_t *block, cons
     if (dict_get_piece(block, step->hash, &piece, &value) == DICT_DONE)
         MC_ASSERT(value.data + value.bytes <= block + DICT_BLOCK_BYTES);
     piece.owner = step->hash;
-    if (dict_find_owner(dict, block, &piece, &end_ms) == DICT_DONE && dict_drop_owner(block, &piece, now_ms, change) == DICT_DONE)
+    if (dict_find_owner(dict, block, &piece, &end_ms) == DICT_DONE &&
+        dict_drop_owner(block, &piece, now_ms, change) == DICT_DONE)
         MC_ASSERT(change->store_count > 0);
 }
 
@@ -53,13 +56,15 @@ static void run_on_block_copy(const struct region *region, const struct dict_ste
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     MC_ASSERT(block);
     memcpy(block, region_block(region, number < region->dict.used ? number : 0), DICT_BLOCK_BYTES);
-    if (dict_get(block, region->dict.generation, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
+    if (dict_get(block, region->dict.generation, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) ==
+        DICT_DONE)
         visit(&sum, 0, &entry);
     (void)!dict_for_each(&region->dict, block, now_us / 1000, visit, &sum);
     (void)!dict_count_expired(&region->dict, block, now_us / 1000, &(struct dict_expired_counts){0});
     (void)!dict_for_each_piece(block, visit_piece, &sum);
     probe_long_value(&region->dict, block, step, now_us / 1000, &change);
-    if (dict_eval_step(block, region->dict.generation, step, now_us, &change, &result) == DICT_DONE && result.has_value && result.value.bytes)
+    if (dict_eval_step(block, region->dict.generation, step, now_us, &change, &result) == DICT_DONE &&
+        result.has_value && result.value.bytes)
         sum += result.value.data[result.value.bytes - 1];
     free(block);
 }
@@ -69,8 +74,14 @@ static void run_step(struct region *region, const uint8_t *command, uint64_t now
     static uint8_t value[DICT_VALUE_BYTES_MAX];
     uint8_t key[DICT_KEY_BYTES_MAX] = {command[1]};
     uint32_t a = le32_get(command + 2) & 0xffff, b = le32_get(command + 2) >> 16;
-    struct dict_step step = {.kind = DICT_PUT + command[0] % 6, .key = key, .key_bytes = 1 + b % DICT_KEY_BYTES_MAX, .expire_ms = command[1] % 4,
-                             .count = 1, .limit = 1 + a, .period_ms = 1 + b, .want_before = command[0] & 64};
+    struct dict_step step = {.kind = DICT_PUT + command[0] % 6,
+                             .key = key,
+                             .key_bytes = 1 + b % DICT_KEY_BYTES_MAX,
+                             .expire_ms = command[1] % 4,
+                             .count = 1,
+                             .limit = 1 + a,
+                             .period_ms = 1 + b,
+                             .want_before = command[0] & 64};
     step.value = step.kind == DICT_ADD ? (struct dict_value){DICT_INTEGER, DICT_NUMBER_BYTES, value}
                                        : (struct dict_value){DICT_DATA, a % (DICT_VALUE_BYTES_MAX + 1), value};
     if (step.kind == DICT_ALLOW && b % 2 == 1)
@@ -102,7 +113,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         uint16_t offset;
         memcpy(&offset, command + 2, sizeof offset);
         if (command[0] == OVERWRITE)
-            memcpy(region_block(&region, command[1] % region.dict.blocks) + offset % (DICT_BLOCK_BYTES - 1), command + 4, 2);
+            memcpy(region_block(&region, command[1] % region.dict.blocks) + offset % (DICT_BLOCK_BYTES - 1),
+                   command + 4, 2);
         else if (command[0] == OVERWRITE_TABLE)
             memcpy(region.bytes + dict_slot_offset(offset % region.dict.slots), command + 4, 2);
         else if (command[0] == CLEAR)

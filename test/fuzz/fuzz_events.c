@@ -21,7 +21,8 @@ static void read_entries(struct event_log *log, uint64_t number, uint32_t entrie
     struct event event;
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     MC_ASSERT(block);
-    memcpy(block, event_log_block(log, events_find_block(&log->dict, number, event_log_read_header, log)), DICT_BLOCK_BYTES);
+    memcpy(block, event_log_block(log, events_find_block(&log->dict, number, event_log_read_header, log)),
+           DICT_BLOCK_BYTES);
     if (events_select(block, number, entries, 65536, &run)) {
         MC_ASSERT(run.at <= run.end && run.end <= DICT_BLOCK_BYTES);
         const uint8_t *at = block + run.at, *end = block + run.end;

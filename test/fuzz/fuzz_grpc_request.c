@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes the decoder of the gateway, with the request type of each method, and its tokens. Whatever is accepted must mean the same to
- * protobuf-c once it is encoded again. */
+/* Fuzzes the decoder of the gateway, with the request type of each method, and its tokens. Whatever is accepted must
+ * mean the same to protobuf-c once it is encoded again. */
 #include <string.h>
 
 #include "base/crc32c.h"
@@ -34,7 +34,8 @@ static void fuzz_request(const ProtobufCMessageDescriptor *descriptor, const uin
     enum mcomp_status status = decode_request(&message, descriptor, bytes, count, &arena.allocator, &err);
     if (status == MCOMP_OK) {
         ProtobufCBinaryData encoded = encode(message, &arena);
-        check_encoding(protobuf_c_message_unpack(descriptor, &arena.allocator, encoded.len, encoded.data), encoded, &arena);
+        check_encoding(protobuf_c_message_unpack(descriptor, &arena.allocator, encoded.len, encoded.data), encoded,
+                       &arena);
         MC_ASSERT(decode_request(&message, descriptor, encoded.data, encoded.len, &arena.allocator, &err) == MCOMP_OK);
         check_encoding(message, encoded, &arena);
     } else {

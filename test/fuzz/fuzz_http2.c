@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes the gateway's transport. The input is a script for the client, the service and the timer, four bytes a step, so that even random bytes get past
- * nghttp2. lib/http2_peer.h has the assertions. */
+/* Fuzzes the gateway's transport. The input is a script for the client, the service and the timer, four bytes a step,
+ * so that even random bytes get past nghttp2. lib/http2_peer.h has the assertions. */
 #include "base/log.h"
 #include "lib/http2_peer.h"
 #include "server/gateway/http2/headers.h"
@@ -31,12 +31,17 @@ static void open_stream(const struct step *step, const uint8_t *more, uint8_t mo
 
 static void run_client_step(const struct step *step)
 {
-    uint8_t timeout[32] = "\x00\x0cgrpc-timeout\x03", window[6] = {0, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0, step->a % 4, step->b};
+    uint8_t timeout[32] = "\x00\x0cgrpc-timeout\x03",
+            window[6] = {0, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0, step->a % 4, step->b};
     uint8_t end = step->b & NGHTTP2_FLAG_END_STREAM;
     switch (step->kind % 10) {
-    case 0: open_stream(step, NULL, 0); break;
+    case 0:
+        open_stream(step, NULL, 0);
+        break;
     case 1:
-        memcpy(timeout + 15, (uint8_t[]){(uint8_t)('0' + step->a % 11), (uint8_t)('0' + step->b % 2), (uint8_t)"HMSx"[step->b / 64]}, 3);
+        memcpy(timeout + 15,
+               (uint8_t[]){(uint8_t)('0' + step->a % 11), (uint8_t)('0' + step->b % 2), (uint8_t)"HMSx"[step->b / 64]},
+               3);
         open_stream(step, timeout, 18);
         break;
     case 2:
@@ -44,12 +49,24 @@ static void run_client_step(const struct step *step)
         open_stream(step, NULL, 0);
         peer_send_message(next_id - 2, step->a % 3 == 1 ? 0 : NGHTTP2_FLAG_END_STREAM, step->b, step->b);
         break;
-    case 4: peer_send_message(step->id, end, step->a, step->a); break;
-    case 5: peer_send_message(step->id, end, (uint32_t)step->a << step->b % 25, step->a / 2); break;
-    case 6: peer_send_frame(NGHTTP2_DATA, end, step->id, step->rest, step->rest_bytes % (step->a % 16 + 1)); break;
-    case 7: peer_send_u32(NGHTTP2_RST_STREAM, step->id, NGHTTP2_CANCEL); break;
-    case 8: peer_send_u32(NGHTTP2_WINDOW_UPDATE, step->a % 2 ? 0 : step->id, 1 + step->b * 4096u); break;
-    default: peer_send_frame(NGHTTP2_SETTINGS, 0, 0, window, sizeof window); break;
+    case 4:
+        peer_send_message(step->id, end, step->a, step->a);
+        break;
+    case 5:
+        peer_send_message(step->id, end, (uint32_t)step->a << step->b % 25, step->a / 2);
+        break;
+    case 6:
+        peer_send_frame(NGHTTP2_DATA, end, step->id, step->rest, step->rest_bytes % (step->a % 16 + 1));
+        break;
+    case 7:
+        peer_send_u32(NGHTTP2_RST_STREAM, step->id, NGHTTP2_CANCEL);
+        break;
+    case 8:
+        peer_send_u32(NGHTTP2_WINDOW_UPDATE, step->a % 2 ? 0 : step->id, 1 + step->b * 4096u);
+        break;
+    default:
+        peer_send_frame(NGHTTP2_SETTINGS, 0, 0, window, sizeof window);
+        break;
     }
 }
 
@@ -61,13 +78,19 @@ static void run_service_step(const struct step *step)
         return;
     memcpy(message, step->rest, step->rest_bytes);
     switch (step->kind % 5) {
-    case 0: peer_finish(call, (enum mcomp_status)(step->a % 17), message); break;
-    case 1: (void)!grpc_stream_charge(call->stream, step->a * 512u); break;
+    case 0:
+        peer_finish(call, (enum mcomp_status)(step->a % 17), message);
+        break;
+    case 1:
+        (void)!grpc_stream_charge(call->stream, step->a * 512u);
+        break;
     case 2:
         if (grpc_stream_reserve(call->stream, step->a * 1024u + 16))
             MC_ASSERT(peer_respond(call, step->a * 1024u));
         break;
-    default: (void)peer_respond(call, (size_t)step->a << step->b % 12); break;
+    default:
+        (void)peer_respond(call, (size_t)step->a << step->b % 12);
+        break;
     }
 }
 
@@ -75,12 +98,24 @@ static void run_service_step(const struct step *step)
 static void run_rare_step(const struct step *step)
 {
     switch (step->a % 8) {
-    case 0: http2_server_drain(peer.server, ignore_drained, NULL); break;
-    case 1: open_stream(step, step->rest, step->rest_bytes < step->b ? step->rest_bytes : step->b); break;
-    case 2: peer_send_frame(step->b % 11, step->b / 8, step->b % 2 ? step->id : 0, step->rest, step->rest_bytes % 16); break;
-    case 3: peer_send_frame(NGHTTP2_PING, step->b % 2, 0, "12345678", 8); break;
-    case 4: peer_send_frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM, step->id, "", 0); break;
-    default: peer.finishes_on_cancel = !peer.finishes_on_cancel; break;
+    case 0:
+        http2_server_drain(peer.server, ignore_drained, NULL);
+        break;
+    case 1:
+        open_stream(step, step->rest, step->rest_bytes < step->b ? step->rest_bytes : step->b);
+        break;
+    case 2:
+        peer_send_frame(step->b % 11, step->b / 8, step->b % 2 ? step->id : 0, step->rest, step->rest_bytes % 16);
+        break;
+    case 3:
+        peer_send_frame(NGHTTP2_PING, step->b % 2, 0, "12345678", 8);
+        break;
+    case 4:
+        peer_send_frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM, step->id, "", 0);
+        break;
+    default:
+        peer.finishes_on_cancel = !peer.finishes_on_cancel;
+        break;
     }
 }
 
@@ -102,7 +137,8 @@ static void check_refusal(const uint8_t *bytes, size_t count)
     struct channel channel = channel_plain(ends[0]);
     char *reason = strndup((const char *)bytes, count);
     struct http2_refusal *refusal = refusal_start(&channel, MCOMP_UNAUTHENTICATED, reason);
-    if (refusal_process(refusal, &channel, bytes, count / 2) && refusal_process(refusal, &channel, bytes + count / 2, count - count / 2))
+    if (refusal_process(refusal, &channel, bytes, count / 2) &&
+        refusal_process(refusal, &channel, bytes + count / 2, count - count / 2))
         refusal_send_goaway(refusal, &channel);
     free(refusal);
     free(reason);
@@ -122,8 +158,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     for (size_t at = 0; at + STEP_BYTES <= count && at < STEPS_MAX * STEP_BYTES && !peer.is_closed; at += STEP_BYTES) {
         uint32_t back = 2 + 2 * (bytes[at + 1] % 6u);
         size_t rest = count - at - STEP_BYTES;
-        const struct step step = {.kind = bytes[at], .a = bytes[at + 2], .b = bytes[at + 3], .id = next_id > back ? next_id - back : 1,
-                                  .rest = bytes + at + STEP_BYTES, .rest_bytes = rest < UINT8_MAX ? (uint8_t)rest : UINT8_MAX};
+        const struct step step = {.kind = bytes[at],
+                                  .a = bytes[at + 2],
+                                  .b = bytes[at + 3],
+                                  .id = next_id > back ? next_id - back : 1,
+                                  .rest = bytes + at + STEP_BYTES,
+                                  .rest_bytes = rest < UINT8_MAX ? (uint8_t)rest : UINT8_MAX};
         if (next_id == 1)
             open_stream(&step, NULL, 0);
         else if (step.kind < 120)

@@ -18,7 +18,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     if (identity.role == IDENTITY_NODE)
         snprintf(again, sizeof again, "mcomp://%s/node/%" PRIu32, identity.grid, identity.node);
     else
-        snprintf(again, sizeof again, "mcomp://%s/%s/%s", identity.grid, identity.role == IDENTITY_ADMIN ? "admin" : "user", identity.name);
+        snprintf(again, sizeof again, "mcomp://%s/%s/%s", identity.grid,
+                 identity.role == IDENTITY_ADMIN ? "admin" : "user", identity.name);
     MC_ASSERT(strlen(again) == count && memcmp(again, bytes, count) == 0);
     return 0;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes a journal file. It must be read to its end or rejected with a reason, and must then be writable. Input: the header's base (page, previous
- * checksum), then 7 bytes per block: page, length in pages, record bytes (2), flags, position in units of 8 bytes, and link to the previous block.
- * All blocks get a valid checksum; otherwise only the checksum test would be exercised. */
+/* Fuzzes a journal file. It must be read to its end or rejected with a reason, and must then be writable. Input: the
+ * header's base (page, previous checksum), then 7 bytes per block: page, length in pages, record bytes (2), flags,
+ * position in units of 8 bytes, and link to the previous block. All blocks get a valid checksum; otherwise only the
+ * checksum test would be exercised. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +34,9 @@ static uint32_t put_block(const uint8_t *at, uint32_t before)
     uint32_t page = 2 + at[0] % (PAGES - 2), length = at[1] % 8 * JOURNAL_PAGE;
     struct journal_block_header *block = (void *)(file + (size_t)page * JOURNAL_PAGE);
     *block = (struct journal_block_header){.magic = JOURNAL_BLOCK_MAGIC,
-                                           .previous_checksum = at[6] == 0 ? before : at[6] == 1 ? 0 : at[6],
+                                           .previous_checksum = at[6] == 0   ? before
+                                                                : at[6] == 1 ? 0
+                                                                             : at[6],
                                            .length = length,
                                            .bytes = at[2] | (uint32_t)at[3] << 8,
                                            .flags = at[4] % 16,
@@ -52,7 +55,10 @@ static void make_file(const char *folder, const uint8_t *bytes, size_t count)
     uint32_t before = 0;
     memset(file, 0, sizeof file);
     if (count >= 2)
-        *header = (struct journal_header){.magic = JOURNAL_HEADER_MAGIC, .format = JOURNAL_FORMAT, .id = ID, .base_previous_checksum = bytes[1],
+        *header = (struct journal_header){.magic = JOURNAL_HEADER_MAGIC,
+                                          .format = JOURNAL_FORMAT,
+                                          .id = ID,
+                                          .base_previous_checksum = bytes[1],
                                           .base_offset = bytes[0] % PAGES * (uint64_t)JOURNAL_PAGE};
     header->checksum = checksum(header, sizeof *header);
     for (size_t at = 2; at + BLOCK_BYTES <= count; at += BLOCK_BYTES)
@@ -86,7 +92,8 @@ static void exercise_journal(struct journal *journal)
     info.base_end = info.base.position;
     MC_ASSERT(journal_write_info(journal, &info, &err) == MCOMP_OK);
     MC_ASSERT(journal_append(journal, 0, records, sizeof records, &err) == MCOMP_OK);
-    MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK || journal_synced_offset(journal) == 0);
+    MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK ||
+              journal_synced_offset(journal) == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)

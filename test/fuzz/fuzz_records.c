@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fuzzes TLS records from a peer that has the connection's keys. The first byte selects client or server. Each record then has a kind, a length and
- * content. Kind 255 is sent unencrypted; KIND_LONG repeats the content many times. */
+/* Fuzzes TLS records from a peer that has the connection's keys. The first byte selects client or server. Each record
+ * then has a kind, a length and content. Kind 255 is sent unencrypted; KIND_LONG repeats the content many times. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -66,7 +66,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         kind = records_unseal(records, record, length, plaintext, &data);
         MC_ASSERT(kind == RECORD_DATA ? data > 0 && data <= RECORD_BYTES : data == 0);
         free(plaintext);
-        if (kind == RECORD_CONTROL && records->in.records < before) /* after a key update, renew the sending keys too, since they play the peer */
+        /* after a key update, renew the sending keys too, since they play the peer */
+        if (kind == RECORD_CONTROL && records->in.records < before)
             MC_ASSERT(keys_update(&records->out));
     }
     records_close(records);

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Reads the state of a grid in which the program `transfers` moves money between accounts."""
+
 from __future__ import annotations
 
 import json

@@ -34,13 +34,15 @@ static void check_common(const struct config *config)
     }
     MC_ASSERT(config->server.max_message >= MESSAGE_BYTES_MIN && config->server.max_message <= config->segment_size);
     MC_ASSERT(config->server.io_threads >= 1 && config->server.workers >= 1 && config->server.max_connections >= 1);
-    MC_ASSERT(config->server.stall_timeout_ns > 0 && config->snapshot.directory[0] && config->snapshot.keep >= 1 && config->state[0] == '/');
+    MC_ASSERT(config->server.stall_timeout_ns > 0 && config->snapshot.directory[0] && config->snapshot.keep >= 1 &&
+              config->state[0] == '/');
 }
 
 static void check_ranges(const struct config *config, const struct config_ranges *ranges)
 {
     for (size_t i = 0; i < ranges->count; i++) {
-        MC_ASSERT(ranges->item[i].from < ranges->item[i].to && ranges->item[i].to <= config->segment_size * config_listed_nodes(config));
+        MC_ASSERT(ranges->item[i].from < ranges->item[i].to &&
+                  ranges->item[i].to <= config->segment_size * config_listed_nodes(config));
         MC_ASSERT(i == 0 || ranges->item[i].from > ranges->item[i - 1].to);
     }
 }
@@ -73,8 +75,8 @@ static void check_client(const struct config *config, const uint8_t *bytes, size
     config_free(&client);
 }
 
-/** Parses arbitrary bytes. Checks that an accepted file meets the guarantees of config.h, and that a rejected one gets a message with its location. Returns
- *  true if the file is accepted. */
+/** Parses arbitrary bytes. Checks that an accepted file meets the guarantees of config.h, and that a rejected one gets
+ *  a message with its location. Returns true if the file is accepted. */
 static bool check_any_config(const uint8_t *bytes, size_t count)
 {
     struct config config;
@@ -96,7 +98,8 @@ static bool check_any_config(const uint8_t *bytes, size_t count)
     MC_ASSERT(output_bytes > 0);
     if (status != MCOMP_OK) {
         MC_ASSERT(status == MCOMP_INVALID_ARGUMENT && err.code == status && !config.node);
-        MC_ASSERT(strncmp(output, ANY_CONFIG_NAME ":", strlen(ANY_CONFIG_NAME) + 1) == 0 && strncmp(err.text, output, 20) == 0);
+        MC_ASSERT(strncmp(output, ANY_CONFIG_NAME ":", strlen(ANY_CONFIG_NAME) + 1) == 0 &&
+                  strncmp(err.text, output, 20) == 0);
     }
     free(output);
     config_free(&config);

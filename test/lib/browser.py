@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A headless browser for the pages of `mcomp web`, driven by the DevTools protocol over a pipe."""
+
 import base64
 import json
 import os
@@ -31,19 +32,46 @@ class Browser:
             read, write = os.dup(to_read), os.dup(to_write)
             os.dup2(read, 3)
             os.dup2(write, 4)
+
         self.process = subprocess.Popen(
-            [path(), "--headless=new", "--remote-debugging-pipe", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--hide-scrollbars",
-             "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic",  # no traffic to other hosts
-             *(["--no-sandbox"] if os.geteuid() == 0 else []),  # the sandbox does not work as root
-             "--lang=en-GB", f"--user-data-dir={self.profile_directory}", "about:blank"], preexec_fn=redirect_pipes, close_fds=False,
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env={**os.environ, "TZ": "UTC"})
+            [
+                path(),
+                "--headless=new",
+                "--remote-debugging-pipe",
+                "--disable-gpu",
+                "--disable-dev-shm-usage",
+                "--no-first-run",
+                "--hide-scrollbars",
+                # no traffic to other hosts
+                "--disable-background-networking",
+                "--disable-component-update",
+                "--disable-sync",
+                "--disable-quic",
+                *(["--no-sandbox"] if os.geteuid() == 0 else []),  # the sandbox does not work as root
+                "--lang=en-GB",
+                f"--user-data-dir={self.profile_directory}",
+                "about:blank",
+            ],
+            preexec_fn=redirect_pipes,
+            close_fds=False,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            env={**os.environ, "TZ": "UTC"},
+        )
         os.close(to_read)
         os.close(to_write)
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log"):
             self.call(f"{domain}.enable")
-        self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=width < 600)
+        self.call(
+            "Emulation.setDeviceMetricsOverride",
+            width=width,
+            height=height,
+            deviceScaleFactor=scale,
+            mobile=width < 600,
+        )
 
     def __enter__(self):
         return self
@@ -67,10 +95,15 @@ class Browser:
     def call(self, method, **params):
         """Sends a DevTools command and returns its result."""
         self.last_id += 1
-        message = {"id": self.last_id, "method": method, "params": params, **({"sessionId": self.session} if self.session else {})}
+        message = {
+            "id": self.last_id,
+            "method": method,
+            "params": params,
+            **({"sessionId": self.session} if self.session else {}),
+        }
         data = json.dumps(message).encode() + b"\0"
         while data:
-            data = data[os.write(self.to, data):]
+            data = data[os.write(self.to, data) :]
         while True:
             response = self._receive()
             if response.get("method") in ERRORS:
@@ -92,11 +125,13 @@ class Browser:
 
     def wait(self, script, what=None):
         """Waits until an expression is true. Ignores exceptions, since the page may still be loading."""
+
         def value():
             try:
                 return self.run(script)
             except RuntimeError:
                 return None
+
         return wait_until(value, what=what or script)
 
     def type(self, text):

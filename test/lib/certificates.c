@@ -26,7 +26,8 @@ static X509 *create_cert(EVP_PKEY *key, const char *name, long serial, int from_
 {
     X509 *cert = X509_new();
     X509_NAME *subject = X509_get_subject_name(cert);
-    MC_ASSERT(cert && X509_set_version(cert, X509_VERSION_3) && ASN1_INTEGER_set(X509_get_serialNumber(cert), serial) && X509_set_pubkey(cert, key));
+    MC_ASSERT(cert && X509_set_version(cert, X509_VERSION_3) && ASN1_INTEGER_set(X509_get_serialNumber(cert), serial) &&
+              X509_set_pubkey(cert, key));
     X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC, (const unsigned char *)name, -1, -1, 0);
     X509_gmtime_adj(X509_getm_notBefore(cert), from_days * DAY_S);
     X509_gmtime_adj(X509_getm_notAfter(cert), to_days * DAY_S);
@@ -59,8 +60,8 @@ static FILE *create_file(char path[CONFIG_PATH_BYTES], const char *directory, co
     return file;
 }
 
-void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_defects *defects,
-                     struct tls_context_files *files)
+void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri,
+                     const struct certificate_defects *defects, struct tls_context_files *files)
 {
     static const struct certificate_defects no_defects;
     char names[512];
@@ -68,9 +69,11 @@ void authority_issue(const struct authority *authority, const char *directory, c
     const struct authority *issuer = defects->issuer ? defects->issuer : authority;
     EVP_PKEY *key = EVP_EC_gen("P-256");
     bool default_validity = defects->from_days == 0 && defects->to_days == 0;
-    X509 *cert = create_cert(key, name, 0x0a1b, default_validity ? -1 : defects->from_days, default_validity ? 1 : defects->to_days);
+    X509 *cert = create_cert(key, name, 0x0a1b, default_validity ? -1 : defects->from_days,
+                             default_validity ? 1 : defects->to_days);
     X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert));
-    snprintf(names, sizeof names, "DNS:localhost%s%s", defects->uri && !*defects->uri ? "" : ",URI:", defects->uri ? defects->uri : uri);
+    snprintf(names, sizeof names, "DNS:localhost%s%s",
+             defects->uri && !*defects->uri ? "" : ",URI:", defects->uri ? defects->uri : uri);
     add_extension(cert, issuer->cert, NID_subject_alt_name, names);
     MC_ASSERT(X509_sign(cert, issuer->key, EVP_sha256()));
 

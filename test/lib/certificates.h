@@ -18,8 +18,9 @@ struct authority;
 struct authority *authority_create(void);
 void authority_free(struct authority *authority);
 
-/** Issues a certificate for the identity `uri`. Writes ca.crt, NAME.crt and NAME.key to the directory, and stores their paths in *files. */
-void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_defects *defects,
-                     struct tls_context_files *files);
+/** Issues a certificate for the identity `uri`. Writes ca.crt, NAME.crt and NAME.key to the directory, and stores their
+ *  paths in *files. */
+void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri,
+                     const struct certificate_defects *defects, struct tls_context_files *files);
 
 #endif

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """A wall clock that a test can step, for the processes that it starts. Monotonic clocks are not affected.
 
-    with WallClock() as clock, Grid(environment=clock.environment) as grid:
-        clock.set(-3600)
+with WallClock() as clock, Grid(environment=clock.environment) as grid:
+    clock.set(-3600)
 """
+
 import os
 import random
 import tempfile
@@ -12,22 +13,26 @@ import threading
 from lib.grid import PROGRAMS, Grid, program
 
 PROGRAMS["clock_shift"] = "test/integration/libclock_shift.so"
-HOUR_NS = 3600 * 10 ** 9
+HOUR_NS = 3600 * 10**9
 DAY_NS = 24 * HOUR_NS
 
 
 class WallClock:
-    """Pass `environment` to each process that is to see this clock. `preload` lists other libraries that the process needs in LD_PRELOAD."""
+    """Pass `environment` to each process that is to see this clock. `preload` lists other libraries that the process
+    needs in LD_PRELOAD."""
 
     def __init__(self, offset_s=0, preload=()):
         self.file = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
-        self.environment = {"LD_PRELOAD": " ".join([program("clock_shift"), *preload]), "MCOMP_TEST_CLOCK": self.file.name,
-                            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        self.environment = {
+            "LD_PRELOAD": " ".join([program("clock_shift"), *preload]),
+            "MCOMP_TEST_CLOCK": self.file.name,
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+        }
         self.set(offset_s)
 
     def set(self, offset_s):
         """Puts the clock this many seconds ahead of the real one, at once, also in running processes."""
-        os.pwrite(self.file.fileno(), round(offset_s * 10 ** 9).to_bytes(8, "little", signed=True), 0)
+        os.pwrite(self.file.fileno(), round(offset_s * 10**9).to_bytes(8, "little", signed=True), 0)
 
     def close(self):
         self.file.close()
@@ -40,8 +45,8 @@ class WallClock:
 
 
 class SteppingClocks:
-    """One wall clock for each machine. A thread steps them forward and back, independently, by between a few milliseconds and hours. No clock is ever behind
-    the real one, so new certificates stay valid."""
+    """One wall clock for each machine. A thread steps them forward and back, independently, by between a few
+    milliseconds and hours. No clock is ever behind the real one, so new certificates stay valid."""
 
     def __init__(self, machines: int, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -51,10 +56,10 @@ class SteppingClocks:
         self.thread.start()
 
     def choose_offset(self) -> float:
-        return 3600 + self.rng.choice((.1, 3, 60, 3600)) * self.rng.uniform(-1, 1)
+        return 3600 + self.rng.choice((0.1, 3, 60, 3600)) * self.rng.uniform(-1, 1)
 
     def step(self) -> None:
-        while not self.closing.wait(self.rng.random() * .5):
+        while not self.closing.wait(self.rng.random() * 0.5):
             self.rng.choice(self.clocks).set(self.choose_offset())
 
     def close(self) -> None:
@@ -77,7 +82,11 @@ class ClockGrid(Grid):
         self.clock = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
         self.set_clock(0)
         options = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
-        self.environment = {"LD_PRELOAD": program("clock_shift"), "MCOMP_TEST_CLOCK": self.clock.name, "ASAN_OPTIONS": options}
+        self.environment = {
+            "LD_PRELOAD": program("clock_shift"),
+            "MCOMP_TEST_CLOCK": self.clock.name,
+            "ASAN_OPTIONS": options,
+        }
         return super().__enter__()
 
     def _clean(self, failed):

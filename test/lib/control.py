@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Control groups (v1 or v2) with a memory limit.
 
-    with MemoryGroup(150 << 20) as group:
-        subprocess.run([*group.launcher, "program"])
+with MemoryGroup(150 << 20) as group:
+    subprocess.run([*group.launcher, "program"])
 """
+
 import os
 import tempfile
 from types import TracebackType
@@ -41,12 +42,17 @@ class MemoryGroup:
 
     def usage(self) -> int:
         """Returns the group's current memory usage in bytes."""
-        with open(os.path.join(self.folder, "memory.usage_in_bytes" if self.version == 1 else "memory.current"), encoding="ascii") as file:
+        with open(
+            os.path.join(self.folder, "memory.usage_in_bytes" if self.version == 1 else "memory.current"),
+            encoding="ascii",
+        ) as file:
             return int(file.read())
 
     def kills(self) -> int:
         """Returns the number of the group's processes that the OOM killer has killed."""
-        with open(os.path.join(self.folder, "memory.oom_control" if self.version == 1 else "memory.events"), encoding="ascii") as file:
+        with open(
+            os.path.join(self.folder, "memory.oom_control" if self.version == 1 else "memory.events"), encoding="ascii"
+        ) as file:
             return int(dict(line.split() for line in file)["oom_kill"])
 
     def _remove(self) -> bool:
@@ -59,5 +65,7 @@ class MemoryGroup:
     def __enter__(self) -> "MemoryGroup":
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         wait_until(self._remove, what=f"the end of all processes in {self.folder}")

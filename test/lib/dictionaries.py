@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Base class for tests of dictionaries at the protocol level."""
+
 from __future__ import annotations
 
 import unittest
@@ -38,7 +39,11 @@ class DictionaryTestCase(unittest.TestCase):
 
     def step(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
         """Runs a transaction with one step and returns its result."""
-        return self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
+        return self.call_ok(
+            "execute_steps",
+            **({"id": txn_id} if txn_id else {}),
+            items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]},
+        )
 
     def commit(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
         result = self.step(kind, key, txn_id, **fields)
@@ -60,14 +65,16 @@ class DictionaryTestCase(unittest.TestCase):
         """Returns the value of each key, or None. Sends the remaining keys again if the node stops early."""
         values: list[Any] = []
         while len(values) < len(keys):
-            entries = self.call_ok("dict_get_many", part=self.part, keys=keys[len(values):][:1024])["entries"]
+            entries = self.call_ok("dict_get_many", part=self.part, keys=keys[len(values) :][:1024])["entries"]
             self.assertTrue(entries)
             values += [entry.get("value") for entry in entries]
         return values
 
     def put_many(self, items: dict[bytes, Any], **fields: Any) -> int:
         """Stores all items, and returns how many keys existed."""
-        return self.change_many("dict_put_many", "items", [{"key": key, "value": value} for key, value in items.items()], **fields)
+        return self.change_many(
+            "dict_put_many", "items", [{"key": key, "value": value} for key, value in items.items()], **fields
+        )
 
     def remove_many(self, keys: list[bytes]) -> int:
         return self.change_many("dict_remove_many", "keys", keys)
@@ -75,13 +82,17 @@ class DictionaryTestCase(unittest.TestCase):
     def change_many(self, operation: str, name: str, elements: list[Any], **fields: Any) -> int:
         done = found = 0
         while done < len(elements):
-            result = self.call_ok(operation, part=self.part, **{name: elements[done:done + 1024]}, **fields)
+            result = self.call_ok(operation, part=self.part, **{name: elements[done : done + 1024]}, **fields)
             self.assertFalse(result["needs_step"])
             done, found = done + result["done"], found + result["found"]
         return found
 
     def clear(self, txn_id: Any = None) -> None:
-        result = self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, "dict_clear": {}}]})
+        result = self.call_ok(
+            "execute_steps",
+            **({"id": txn_id} if txn_id else {}),
+            items={"steps": [{"part": self.part, "dict_clear": {}}]},
+        )
         self.assertEqual(result["outcome"], COMMITTED, result)
 
     def scan(self, prefix: bytes = b"") -> dict[bytes, Any]:

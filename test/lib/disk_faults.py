@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Injects seeded power cuts and disk faults into a DurableGrid. None of them may cost an acknowledged write. Each is over when all nodes have two copies."""
+"""Injects seeded power cuts and disk faults into a DurableGrid. None of them may cost an acknowledged write. Each is
+over when all nodes have two copies."""
+
 import random
 import time
 from collections.abc import Callable
@@ -13,8 +15,20 @@ class DiskFaults:
         """`wait_for_clients` returns when the clients have completed some more operations."""
         self.grid, self.rng, self.wait_for_clients = grid, random.Random(seed), wait_for_clients
         self.done: list[str] = []
-        self.kinds: list[Callable[[], str]] = [self.cut_one, self.cut_two, self.cut_all, self.cut_in_turn, self.cut_during_recovery, self.kill_and_cut,
-                                               self.lose_disk, self.cut_all_and_lose_disk, self.fill_disk, self.break_disk, self.slow_disk, self.hang_disk]
+        self.kinds: list[Callable[[], str]] = [
+            self.cut_one,
+            self.cut_two,
+            self.cut_all,
+            self.cut_in_turn,
+            self.cut_during_recovery,
+            self.kill_and_cut,
+            self.lose_disk,
+            self.cut_all_and_lose_disk,
+            self.fill_disk,
+            self.break_disk,
+            self.slow_disk,
+            self.hang_disk,
+        ]
         self.left: list[Callable[[], str]] = []
 
     def next(self) -> str:
@@ -75,7 +89,8 @@ class DiskFaults:
         return " ".join(cuts)
 
     def kill_and_cut(self) -> str:
-        """Kills a process, so that its journal lacks changes that its memory has. All power fails while it catches up."""
+        """Kills a process, so that its journal lacks changes that its memory has. All power fails while it catches
+        up."""
         process = self.rng.choice(self.grid.all_processes())
         self.grid.kill_process(*process)
         self.grid.start_processes(process)
@@ -85,7 +100,8 @@ class DiskFaults:
     # ---- lost disks ----
 
     def _cut_and_lose_disk(self, machines: list[int]) -> str:
-        """The first machine loses its disk, unless a pair has just come apart: a process that serves alone has the only copy."""
+        """The first machine loses its disk, unless a pair has just come apart: a process that serves alone has the only
+        copy."""
         changes = self.grid.count_role_changes(machines[0])
         self.grid.wait_for_two_copies()
         self.grid.cut_power(*machines)
@@ -104,13 +120,14 @@ class DiskFaults:
     # ---- failing disks ----
 
     def _fail_disk(self, kind: str) -> str:
-        """Clients must get on while the disk fails. Then it recovers, or the power of this or all machines is cut first."""
+        """Clients must get on while the disk fails. Then it recovers, or the power of this or all machines is cut
+        first."""
         machine = self._machines(1)[0]
-        kinds = [kind, "shared"] if self.rng.random() < .5 else [kind]
+        kinds = [kind, "shared"] if self.rng.random() < 0.5 else [kind]
         cut = self.rng.choice(([], [machine], list(range(self.grid.nodes))))
         with self.grid.disk_fault(machine, *kinds):
             self._pause(5)
-            if self.rng.random() < .7:
+            if self.rng.random() < 0.7:
                 self.wait_for_clients()
             self.grid.cut_power(*cut)
         self._start_in_any_order(cut)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Helpers for 64-bit numbers in mcomp's JSON, which appear both as a number and as a decimal string in the member NAME_str."""
+"""Helpers for 64-bit numbers in mcomp's JSON, which appear both as a number and as a decimal string in the member
+NAME_str."""
 
 
 def as_strings(value: object) -> object:
@@ -16,4 +17,8 @@ def plain(document: object) -> object:
     for key in [key for key in document if key.removesuffix("_str") in document and key.endswith("_str")]:
         number = document[key.removesuffix("_str")]
         assert document[key] == as_strings(number), (key, document[key], number)
-    return {key: plain(value) for key, value in document.items() if not (key.endswith("_str") and key.removesuffix("_str") in document)}
+    return {
+        key: plain(value)
+        for key, value in document.items()
+        if not (key.endswith("_str") and key.removesuffix("_str") in document)
+    }

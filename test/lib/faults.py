@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Injects seeded random faults into a grid of machines. Faults come one at a time, which is what copies = 2 tolerates: each is over when all nodes have two
-copies again. Only crashes that keep the memory may overlap."""
+"""Injects seeded random faults into a grid of machines. Faults come one at a time, which is what copies = 2 tolerates:
+each is over when all nodes have two copies again. Only crashes that keep the memory may overlap."""
+
 import random
 import signal
 import time
@@ -18,9 +19,19 @@ class Faults:
         """If `clients_too` is set, partitions also separate machines from their clients."""
         self.grid, self.rng = grid, random.Random(seed)
         self.done: list[str] = []
-        self.kinds: list[Callable[[], str]] = [self.kill_machine, self.kill_process, self.kill_both_in_turn, self.kill_all, self.kill_some,
-                                               self.stop_process, self.freeze_process, self.freeze_machine, self.cut_off, self.cut_one_way,
-                                               self.cut_between_two]
+        self.kinds: list[Callable[[], str]] = [
+            self.kill_machine,
+            self.kill_process,
+            self.kill_both_in_turn,
+            self.kill_all,
+            self.kill_some,
+            self.stop_process,
+            self.freeze_process,
+            self.freeze_machine,
+            self.cut_off,
+            self.cut_one_way,
+            self.cut_between_two,
+        ]
         if clients_too:
             self.kinds += [self.drop_responses, self.cut_off_clients]
         if grid.disks:
@@ -79,7 +90,7 @@ class Faults:
         for process in processes:
             self.grid.kill_process(*process)
         for process in processes:
-            self._pause(.5)
+            self._pause(0.5)
             self.grid.start_processes(process)
         return str(processes)
 
@@ -88,7 +99,7 @@ class Faults:
         processes = [self._process() for _ in range(self.rng.randrange(2, 12))]
         for process in processes:
             self.grid.kill_process(*process)
-            self._pause(.2)
+            self._pause(0.2)
             self.grid.start_processes(process)
             self._pause(2)
         return str(processes)

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """A stock gRPC client for the gateways of a test grid.
 
-    with Grid(nodes=2) as grid, Client(grid, node=1) as client:
-        client.Put(dictionary="d", key="k", value=api.Value(text="hello"))
-        pending = client.start("TakeJob", queue="q", wait_ms=30000)     # a future
+with Grid(nodes=2) as grid, Client(grid, node=1) as client:
+    client.Put(dictionary="d", key="k", value=api.Value(text="hello"))
+    pending = client.start("TakeJob", queue="q", wait_ms=30000)     # a future
 """
+
 import importlib
 import pathlib
 import subprocess
@@ -21,8 +22,12 @@ except ImportError:
     sys.exit(77)
 
 PROTO = pathlib.Path(__file__).resolve().parents[2] / "proto/mcomp/api/v1/api.proto"
-CHANNEL_OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0), ("grpc.initial_reconnect_backoff_ms", 100),
-                   ("grpc.max_reconnect_backoff_ms", 100)]
+CHANNEL_OPTIONS = [
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 100),
+]
 
 
 def compile_proto(path):
@@ -48,7 +53,11 @@ def open_channel(grid, port, certificate=None, options=()):
         return grpc.insecure_channel(target, options)
     certificate = certificate or grid.authorities[grid.name].certificate("admin-test")
     files = [pathlib.Path(path).read_bytes() for path in (certificate.ca, certificate.key, certificate.cert)]
-    return grpc.secure_channel(target, grpc.ssl_channel_credentials(*files), [*options, ("grpc.ssl_target_name_override", f"{grid.name}.mcomp")])
+    return grpc.secure_channel(
+        target,
+        grpc.ssl_channel_credentials(*files),
+        [*options, ("grpc.ssl_target_name_override", f"{grid.name}.mcomp")],
+    )
 
 
 def is_not_applied(error):
@@ -74,21 +83,30 @@ class Client:
     def stub(self, name):
         """Returns the callable that generated code would have for the method."""
         kind = self.channel.unary_stream if name == "FetchSnapshot" else self.channel.unary_unary
-        return kind(f"/{SERVICE.full_name}/{name}", getattr(api, f"{name}Request").SerializeToString, getattr(api, f"{name}Response").FromString)
+        return kind(
+            f"/{SERVICE.full_name}/{name}",
+            getattr(api, f"{name}Request").SerializeToString,
+            getattr(api, f"{name}Response").FromString,
+        )
 
     def start(self, method, /, timeout=PATIENCE_S, **fields):
         """Starts a unary call, and returns its future."""
-        return self.stub(method).future(getattr(api, f"{method}Request")(**fields), timeout=timeout, wait_for_ready=True)
+        return self.stub(method).future(
+            getattr(api, f"{method}Request")(**fields), timeout=timeout, wait_for_ready=True
+        )
 
     def __getattr__(self, method):
         if method not in SERVICE.methods_by_name:
             raise AttributeError(method)
-        return lambda timeout=PATIENCE_S, **fields: self.stub(method)(getattr(api, f"{method}Request")(**fields), timeout=timeout, wait_for_ready=True)
+        return lambda timeout=PATIENCE_S, **fields: self.stub(method)(
+            getattr(api, f"{method}Request")(**fields), timeout=timeout, wait_for_ready=True
+        )
 
 
 class GatewayCase(unittest.TestCase):
     def assert_refused(self, status, text, call, /, **fields):
-        """Asserts that call(**fields) fails with this status and a message that matches `text`, and is reported as not applied."""
+        """Asserts that call(**fields) fails with this status and a message that matches `text`, and is reported as not
+        applied."""
         with self.assertRaises(grpc.RpcError) as caught:
             response = call(**fields)
             if isinstance(response, grpc.Call):

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Helpers for tests in which nodes join: a grid whose machines get a new mcomp.cfg one by one, and a writer that shows whether a snapshot left a node out."""
+"""Helpers for tests in which nodes join: a grid whose machines get a new mcomp.cfg one by one, and a writer that shows
+whether a snapshot left a node out."""
+
 from __future__ import annotations
 
 import contextlib
@@ -19,7 +21,8 @@ K = 1 << 20
 
 
 class SeparateGrid(Grid):
-    """Each node has its own mcomp.cfg, state directory and snapshot directory. A listed node's section reaches a machine only through publish()."""
+    """Each node has its own mcomp.cfg, state directory and snapshot directory. A listed node's section reaches a
+    machine only through publish()."""
 
     def home(self, node: int) -> str:
         return self.path(f"machine{node}")
@@ -95,17 +98,23 @@ def counts(grid: Grid, nodes: int) -> list[int]:
 
 
 def wait_for_reason(grid: Grid, node: int, words: str) -> str:
-    """Waits until the node says that it has not joined because of `words`, and returns its text. Fails at once if it serves."""
+    """Waits until the node says that it has not joined because of `words`, and returns its text. Fails at once if it
+    serves."""
+
     def find_reason() -> str:
         found = status(grid, node)
         assert not found.get("segment_id"), f"node {node} serves, although: {words}"
         return str(found["join_text"]) if words in found.get("join_text", "") else ""
+
     return str(wait_until(find_reason, what=f"node {node} to say {words!r}"))
 
 
 def wait_until_served(grid: Grid, *nodes: int) -> None:
     for node in nodes or range(grid.nodes):
-        wait_until(lambda node=node: call(grid, node, "read", address=node * K, length=1).get("status") == "OK", what=f"node {node} to serve")
+        wait_until(
+            lambda node=node: call(grid, node, "read", address=node * K, length=1).get("status") == "OK",
+            what=f"node {node} to serve",
+        )
 
 
 @contextlib.contextmanager
@@ -118,8 +127,9 @@ def hold_in_restore(grid: Grid, node: int) -> Iterator[None]:
 
 
 class Staircase(threading.Thread):
-    """Writes increasing numbers to the first word of each node, from the last node that has ever served down to node 0. So at any instant, a node that is not
-    zero has at least the number of the node before it. Servers may be killed meanwhile."""
+    """Writes increasing numbers to the first word of each node, from the last node that has ever served down to node 0.
+    So at any instant, a node that is not zero has at least the number of the node before it. Servers may be killed
+    meanwhile."""
 
     def __init__(self, grid: Grid) -> None:
         super().__init__()
@@ -135,7 +145,7 @@ class Staircase(threading.Thread):
         self.join()
 
     def write(self, node: int, number: int) -> bool:
-        idle(.002)
+        idle(0.002)
         return call(self.grid, node, "write", address=node * K, data=word(number)).get("status") == "OK"
 
     def run(self) -> None:
@@ -151,11 +161,15 @@ class Staircase(threading.Thread):
             self.number = number
 
     def wait_for_all_nodes(self) -> None:
-        wait_until(lambda: self.number >= self.first_numbers.get(self.grid.nodes - 1, 1 << 60), what="writes to all nodes")
+        wait_until(
+            lambda: self.number >= self.first_numbers.get(self.grid.nodes - 1, 1 << 60), what="writes to all nodes"
+        )
 
     def check_image(self, image: bytes) -> None:
         """Checks that a snapshot shows one instant, and includes every node that was written before that."""
-        numbers = [int.from_bytes(image[at:at + 8], "little") for at in range(0, len(image), K)]
+        numbers = [int.from_bytes(image[at : at + 8], "little") for at in range(0, len(image), K)]
         needed = sum(first <= numbers[0] for first in self.first_numbers.values())
         assert len(numbers) >= needed, f"the snapshot leaves out a node: {numbers}, first numbers {self.first_numbers}"
-        assert numbers[:needed] == sorted(numbers[:needed]) and max(numbers) <= numbers[0] + 1, f"not one instant: {numbers}"
+        assert numbers[:needed] == sorted(numbers[:needed]) and max(numbers) <= numbers[0] + 1, (
+            f"not one instant: {numbers}"
+        )

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Grows a grid from 3 to 6 nodes while its dictionaries fill up and its servers are killed. The tests that use it bring their own clients.
+"""Grows a grid from 3 to 6 nodes while its dictionaries fill up and its servers are killed. The tests that use it bring
+their own clients.
 
     with open_grid("journal", seed) as grid, Growth(grid, ["history"], rounds=9, seed=seed) as growth:
         while not growth.is_done():
             growth.run_round()
         growth.finish()"""
+
 from __future__ import annotations
 
 import glob
@@ -106,7 +108,7 @@ class Filler(threading.Thread):
             if error.status.name not in ("UNAVAILABLE", "RESOURCE_EXHAUSTED"):
                 raise
             print(f"filler: {error}", flush=True)
-            idle(.2)
+            idle(0.2)
             return self.stopping
 
     def run(self) -> None:
@@ -126,11 +128,14 @@ class Filler(threading.Thread):
         found = [(key, value) for one in self.dicts for key, value in one.items() if key.startswith("ballast-")]
         expected = [filler_key(number) for number in range(self.stored)]
         if sorted(key for key, _ in found) != sorted(expected) or any(value != ballast(key) for key, value in found):
-            raise AssertionError(f"a scan yields {len(found)} keys, {len(dict(found))} of them distinct, or a wrong value; {self.stored} were stored")
+            raise AssertionError(
+                f"a scan yields {len(found)} keys, {len(dict(found))} of them distinct, or a wrong value; {self.stored} were stored"
+            )
 
 
 class Growth:
-    """Each round adds ballast to the dictionaries, and has a fault at a random instant. Three of the rounds also add a node."""
+    """Each round adds ballast to the dictionaries, and has a fault at a random instant. Three of the rounds also add a
+    node."""
 
     def __init__(self, grid: Any, names: Sequence[str], rounds: int, seed: int) -> None:
         self.grid, self.names, self.rng = grid, names, random.Random(seed)
@@ -152,7 +157,9 @@ class Growth:
     def run_round(self, around: Callable[[Callable[[], None]], None] = lambda fault: fault()) -> None:
         """around(fault) must call fault(). It may do more at the same time, such as take a snapshot."""
         self.round += 1
-        joins = self.grid.nodes < min(FINAL_NODES, INITIAL_NODES + self.round * (FINAL_NODES - INITIAL_NODES + 1) // self.rounds)
+        joins = self.grid.nodes < min(
+            FINAL_NODES, INITIAL_NODES + self.round * (FINAL_NODES - INITIAL_NODES + 1) // self.rounds
+        )
         if joins:
             self.grid.start_added(self.grid.list_node())
         self.filler.allow(FILL_KEYS * self.round // self.rounds)
@@ -167,7 +174,7 @@ class Growth:
             if self._is_migrating():
                 idle(self.rng.random() ** 2 / 50)
                 return
-            idle(.005)
+            idle(0.005)
 
     def _is_migrating(self) -> bool:
         return any(region.name.startswith("migration/") for region in self.filler.client.regions())
@@ -175,7 +182,7 @@ class Growth:
     def _fault(self) -> None:
         self._wait_for_an_instant()
         self.kills += 1
-        node, loses_memory = self.rng.randrange(self.grid.nodes), self.rng.random() < .5
+        node, loses_memory = self.rng.randrange(self.grid.nodes), self.rng.random() < 0.5
         pause_s = self.rng.random() ** 3 / 2
         if isinstance(self.grid, ReplicatedGrid):
             self._fail_one_of_two_copies(node, loses_memory, pause_s)
@@ -190,7 +197,7 @@ class Growth:
             self.grid.restart(node)
 
     def _fail_one_of_two_copies(self, node: int, loses_memory: bool, pause_s: float) -> None:
-        machines = range(self.grid.nodes) if isinstance(self.grid, DurableGrid) and self.rng.random() < .3 else [node]
+        machines = range(self.grid.nodes) if isinstance(self.grid, DurableGrid) and self.rng.random() < 0.3 else [node]
         processes = [process for machine in machines for process in self.grid.processes_of(machine)]
         if loses_memory:
             self.grid.cut_power(*machines)
@@ -206,7 +213,9 @@ class Growth:
 
     def finish(self) -> str:
         """Waits until each added node has a part, and checks the ballast. Returns a summary."""
-        wait_until(lambda: self.nodes_with_parts() >= set(range(INITIAL_NODES, FINAL_NODES)), what="a part on each added node")
+        wait_until(
+            lambda: self.nodes_with_parts() >= set(range(INITIAL_NODES, FINAL_NODES)), what="a part on each added node"
+        )
         self.filler.verify()
         splits = sum("was split" in line for line in cutovers(self.grid))
         if not splits:

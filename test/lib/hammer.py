@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Drives a process of writers that verify their own acknowledged writes."""
+
 from __future__ import annotations
 
 import re
@@ -15,10 +16,16 @@ class Hammer:
     """A `hammer records` process. Its writer threads know what the grid must contain."""
 
     def __init__(self, grid, base, threads, seed):
-        # The timeout is short because it is how threads notice a dead server. Sanitized builds need longer even for calls that succeed.
+        # The timeout is short because it is how threads notice a dead server. Sanitized builds need longer even for
+        # calls that succeed.
         timeout_ms = 2000 if sanitized() else 200
-        self.process = subprocess.Popen([program("hammer"), "records", grid.config, str(base), str(threads), str(seed), str(timeout_ms)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            [program("hammer"), "records", grid.config, str(base), str(threads), str(seed), str(timeout_ms)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
 
     def __enter__(self):
         return self

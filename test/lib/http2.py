@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A raw HTTP/2 client, for requests that no gRPC library would send. It ignores the server's flow control, and uses nghttp2 only to decode headers."""
+"""A raw HTTP/2 client, for requests that no gRPC library would send. It ignores the server's flow control, and uses
+nghttp2 only to decode headers."""
+
 import collections
 import ctypes
 import dataclasses
@@ -14,15 +16,20 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
 FRAME_BYTES = 16384
-LARGEST_WINDOW = 2 ** 31 - 1
+LARGEST_WINDOW = 2**31 - 1
 
 nghttp2 = ctypes.CDLL("libnghttp2.so.14")
 nghttp2.nghttp2_hd_inflate_hd2.restype = ctypes.c_ssize_t
 
 
 class Field(ctypes.Structure):
-    _fields_ = [("name", ctypes.c_void_p), ("value", ctypes.c_void_p), ("name_bytes", ctypes.c_size_t), ("value_bytes", ctypes.c_size_t),
-                ("flags", ctypes.c_uint8)]
+    _fields_ = [
+        ("name", ctypes.c_void_p),
+        ("value", ctypes.c_void_p),
+        ("name_bytes", ctypes.c_size_t),
+        ("value_bytes", ctypes.c_size_t),
+        ("flags", ctypes.c_uint8),
+    ]
 
 
 def frame(kind, flags, stream, payload=b""):
@@ -42,17 +49,29 @@ def hpack_string(text):
 
 def header_block(path, fields=None):
     """Encodes the headers of a gRPC request. `fields` replaces or adds some; None removes one."""
-    fields = {":method": "POST", ":scheme": "http", ":authority": "test", ":path": path, "content-type": "application/grpc", **(fields or {})}
-    return b"".join(b"\0" + hpack_string(name) + hpack_string(value) for name, value in fields.items() if value is not None)
+    fields = {
+        ":method": "POST",
+        ":scheme": "http",
+        ":authority": "test",
+        ":path": path,
+        "content-type": "application/grpc",
+        **(fields or {}),
+    }
+    return b"".join(
+        b"\0" + hpack_string(name) + hpack_string(value) for name, value in fields.items() if value is not None
+    )
 
 
 def split(data):
-    return [data[at:at + FRAME_BYTES] for at in range(0, len(data) or 1, FRAME_BYTES)]
+    return [data[at : at + FRAME_BYTES] for at in range(0, len(data) or 1, FRAME_BYTES)]
 
 
 def header_frames(stream, block):
     parts = split(block)
-    return b"".join(frame(CONTINUATION if i else HEADERS, END_HEADERS * (i == len(parts) - 1), stream, part) for i, part in enumerate(parts))
+    return b"".join(
+        frame(CONTINUATION if i else HEADERS, END_HEADERS * (i == len(parts) - 1), stream, part)
+        for i, part in enumerate(parts)
+    )
 
 
 def message(data, announced=None, compressed=0):
@@ -79,7 +98,8 @@ Goaway = collections.namedtuple("Goaway", "last_stream error text")
 
 
 class Http2:
-    """One connection. certificate: use TLS. window: the flow-control window of each response. source: the address that it comes from."""
+    """One connection. certificate: use TLS. window: the flow-control window of each response. source: the address that
+    it comes from."""
 
     def __init__(self, port, certificate=None, alpn=("h2",), source="", window=LARGEST_WINDOW, greet=True):
         self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S, (source, 0))
@@ -93,7 +113,11 @@ class Http2:
         nghttp2.nghttp2_hd_inflate_new(ctypes.byref(self.decoder))
         self.input, self.next_stream, self.closed = bytearray(), 1, False
         self.responses, self.goaways, self.settings, self.pongs = collections.defaultdict(Response), [], {}, 0
-        self.greeting = PREFACE + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2 ** 30))
+        self.greeting = (
+            PREFACE
+            + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window))
+            + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30))
+        )
         self.greeting += frame(SETTINGS, ACK, 0)  # in advance, so that the server's larger windows apply from the start
         if greet:
             self.send(self.greeting)
@@ -102,7 +126,8 @@ class Http2:
         return self
 
     def __exit__(self, *_):
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # TIME_WAIT would keep its port from other tests
+        # TIME_WAIT would keep its port from other tests
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.socket.close()
         nghttp2.nghttp2_hd_inflate_del(self.decoder)
 
@@ -120,8 +145,12 @@ class Http2:
         """Sends a request, and returns the id of its stream."""
         stream, parts = self.next_stream, split(body)
         self.next_stream += 2
-        self.send(header_frames(stream, header_block(path, fields)) +
-                  b"".join(frame(DATA, END_STREAM * (end and i == len(parts) - 1), stream, part) for i, part in enumerate(parts)))
+        self.send(
+            header_frames(stream, header_block(path, fields))
+            + b"".join(
+                frame(DATA, END_STREAM * (end and i == len(parts) - 1), stream, part) for i, part in enumerate(parts)
+            )
+        )
         return stream
 
     def response(self, stream):
@@ -147,10 +176,12 @@ class Http2:
         while not condition():
             length = int.from_bytes(self.input[:3], "big")
             if len(self.input) >= 9 + length:
-                self._record(*struct.unpack(">BBI", self.input[3:9]), bytes(self.input[9:9 + length]))
-                del self.input[:9 + length]
+                self._record(*struct.unpack(">BBI", self.input[3:9]), bytes(self.input[9 : 9 + length]))
+                del self.input[: 9 + length]
             elif self.closed:
-                raise AssertionError(f"the server closed the connection, after {self.goaways} and {bytes(self.input[:200])!r}")
+                raise AssertionError(
+                    f"the server closed the connection, after {self.goaways} and {bytes(self.input[:200])!r}"
+                )
             else:
                 try:
                     data = self.socket.recv(1 << 16)
@@ -179,10 +210,14 @@ class Http2:
     def _decode(self, block):
         fields, field, flags = {}, Field(), ctypes.c_int()
         while not flags.value & 1:  # NGHTTP2_HD_INFLATE_FINAL
-            used = nghttp2.nghttp2_hd_inflate_hd2(self.decoder, ctypes.byref(field), ctypes.byref(flags), block, ctypes.c_size_t(len(block)), 1)
+            used = nghttp2.nghttp2_hd_inflate_hd2(
+                self.decoder, ctypes.byref(field), ctypes.byref(flags), block, ctypes.c_size_t(len(block)), 1
+            )
             assert used >= 0, "the server sent malformed headers"
             if flags.value & 2:  # NGHTTP2_HD_INFLATE_EMIT
-                fields[ctypes.string_at(field.name, field.name_bytes).decode("ascii")] = ctypes.string_at(field.value, field.value_bytes).decode("ascii")
+                fields[ctypes.string_at(field.name, field.name_bytes).decode("ascii")] = ctypes.string_at(
+                    field.value, field.value_bytes
+                ).decode("ascii")
             block = block[used:]
         nghttp2.nghttp2_hd_inflate_end_headers(self.decoder)
         return fields

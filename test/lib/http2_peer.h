@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The gateway's transport with a scripted service, and a raw client on a socket pair. The loop and its timer run only when the test says so.
+/** The gateway's transport with a scripted service, and a raw client on a socket pair. The loop and its timer run only
+ *  when the test says so.
  *
- *  It asserts what must hold for any input: a call starts once, is cancelled at most once, and is never reported to the client as unprocessed. */
+ *  It asserts what must hold for any input: a call starts once, is cancelled at most once, and is never reported to the
+ *  client as unprocessed. */
 #ifndef TEST_LIB_HTTP2_PEER_H
 #define TEST_LIB_HTTP2_PEER_H
 
@@ -155,7 +157,8 @@ static inline void peer_exchange(void)
             size_t at = 0, bytes;
             has_read = true;
             peer.in_used += (size_t)n;
-            for (; peer.in_used - at >= 9 && peer.in_used - at >= 9 + (bytes = peer_get_u32(peer.in + at) >> 8); at += 9 + bytes)
+            for (; peer.in_used - at >= 9 && peer.in_used - at >= 9 + (bytes = peer_get_u32(peer.in + at) >> 8);
+                 at += 9 + bytes)
                 peer_record_frame(peer.in + at, bytes);
             peer.in_used -= at;
             memmove(peer.in, peer.in + at, peer.in_used);
@@ -201,10 +204,12 @@ static inline void peer_send_u32(uint8_t type, uint32_t id, uint32_t value)
     peer_send_frame(type, 0, id, &value, sizeof value);
 }
 
-/** Opens a stream to the method "/e", which answers at once, "/s", which takes a stream, or any other, which waits. `more` is further HPACK. */
+/** Opens a stream to the method "/e", which answers at once, "/s", which takes a stream, or any other, which waits.
+ *  `more` is further HPACK. */
 static inline void peer_open(uint32_t id, char method, const uint8_t *more, uint8_t more_bytes)
 {
-    static const char fields[] = "\x04\x02/?\x83\x86\x01\x01h\x0f\x10\x10" "application/grpc";
+    static const char fields[] = "\x04\x02/?\x83\x86\x01\x01h\x0f\x10\x10"
+                                 "application/grpc";
     uint8_t block[sizeof fields + UINT8_MAX];
     memcpy(block, fields, sizeof fields);
     block[3] = (uint8_t)method;
@@ -230,9 +235,13 @@ static inline void peer_call(uint32_t id, char method)
 
 static inline void peer_connect(uint64_t max_buffers, uint64_t idle_timeout_ns)
 {
-    const struct http2_options options = {.max_connections = 1, .max_buffers = max_buffers, .stall_timeout_ns = UINT64_C(3000000000),
-                                          .idle_timeout_ns = idle_timeout_ns, .stats = &peer.stats,
-                                          .service = {NULL, peer_takes_stream, peer_start, peer_receive, peer_drained, peer_cancelled}};
+    const struct http2_options options = {
+        .max_connections = 1,
+        .max_buffers = max_buffers,
+        .stall_timeout_ns = UINT64_C(3000000000),
+        .idle_timeout_ns = idle_timeout_ns,
+        .stats = &peer.stats,
+        .service = {NULL, peer_takes_stream, peer_start, peer_receive, peer_drained, peer_cancelled}};
     int ends[2];
     memset(&peer, 0, offsetof(struct peer, calls) + peer.call_count * sizeof *peer.calls);
     peer.last_stream_id = INT32_MAX;

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Base class for tests of job queues at the protocol level."""
+
 from __future__ import annotations
 
 import unittest
@@ -34,7 +35,11 @@ class JobQueueTestCase(unittest.TestCase):
         return self.result(self.connection.call(operation, **fields))
 
     def request(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
-        return {**({"id": txn_id} if txn_id else {}), "wait_ms": wait_ms, "items": {"steps": [{"part": self.part, kind: fields}]}}
+        return {
+            **({"id": txn_id} if txn_id else {}),
+            "wait_ms": wait_ms,
+            "items": {"steps": [{"part": self.part, kind: fields}]},
+        }
 
     def step(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
         return self.call_ok("execute_steps", **self.request(kind, txn_id, wait_ms, **fields))
@@ -81,7 +86,9 @@ class JobQueueTestCase(unittest.TestCase):
         return self.call_ok("job_get", part=self.part, **number_or_key).get("job")
 
     def transaction(self, *steps: tuple[str, dict[str, Any]], **items: Any) -> dict[str, Any]:
-        return self.call_ok("execute_steps", items={"steps": [{"part": self.part, kind: fields} for kind, fields in steps], **items})
+        return self.call_ok(
+            "execute_steps", items={"steps": [{"part": self.part, kind: fields} for kind, fields in steps], **items}
+        )
 
     def commit_all(self, *steps: tuple[str, dict[str, Any]], **items: Any) -> list[dict[str, Any]]:
         result = self.transaction(*steps, **items)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Drives a process that takes locks through the C library."""
+
 from __future__ import annotations
 
 import subprocess
@@ -11,7 +12,9 @@ class LockHolder:
     """A lock_steps process, controlled by one command per line."""
 
     def __init__(self, grid: Grid) -> None:
-        self.process = subprocess.Popen([program("lock_steps"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            [program("lock_steps"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
 
     def __enter__(self) -> LockHolder:
         return self

@@ -6,7 +6,9 @@
         grid.kill_machine(1)      kills node 1's home process and node 0's second process, and deletes their memory
         grid.restart_machine(1)
 
-Clients and tests run outside the machines, on separate links. If the kernel allows mounts, each council member has its own small disk."""
+Clients and tests run outside the machines, on separate links. If the kernel allows mounts, each council member has its
+own small disk."""
+
 import contextlib
 import os
 import signal
@@ -37,7 +39,9 @@ class Machines(ReplicatedGrid):
         with open(self.config, encoding="utf-8") as file:
             text = file.read()
         for node in range(self.nodes):
-            text = text.replace(f'address = "127.0.0.1:{self.port(node)}"', f'address = "{self.network.host(node)}:{self.port(node)}"')
+            text = text.replace(
+                f'address = "127.0.0.1:{self.port(node)}"', f'address = "{self.network.host(node)}:{self.port(node)}"'
+            )
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(text)
 
@@ -73,7 +77,11 @@ class Machines(ReplicatedGrid):
         for node in range(self.nodes):
             directory = self.path(f"state/{self.name}.{node}.council")
             os.makedirs(directory, mode=0o700)
-            done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", "none", directory], capture_output=True, check=False)
+            done = subprocess.run(
+                ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", "none", directory],
+                capture_output=True,
+                check=False,
+            )
             if done.returncode != 0:
                 return
             self.disks.append(directory)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Simulates the loss of a node's memory, and of its machine."""
+
 from __future__ import annotations
 
 import glob
@@ -25,7 +26,8 @@ def lose_memory(grid: Grid, *nodes: int) -> None:
 
 
 def start_on_new_machine(grid: Grid, node: int) -> None:
-    """Starts the node with empty disks, by copying mcomp.cfg to a new directory: all its paths are relative to that file."""
+    """Starts the node with empty disks, by copying mcomp.cfg to a new directory: all its paths are relative to that
+    file."""
     config = grid.config
     grid.config = shutil.copy(config, tempfile.mkdtemp(dir=grid.directory))
     grid.start(node)

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the tests of the name table share: two users with names, and regions that are created and used with raw requests."""
+"""What the tests of the name table share: two users with names, and regions that are created and used with raw
+requests."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -15,7 +17,10 @@ from lib.wire import Connection
 PAGE = 4096
 ENTRY_BYTES = 256
 MARKER = b"bank's! "
-USERS = {"shop": 'names = "shop:*"  read_names = "bank:rates"  quota = "8MiB"', "bank": 'names = "bank:*"  quota = "8MiB"'}
+USERS = {
+    "shop": 'names = "shop:*"  read_names = "bank:rates"  quota = "8MiB"',
+    "bank": 'names = "bank:*"  quota = "8MiB"',
+}
 _creation_times = itertools.count(1)
 
 
@@ -33,6 +38,7 @@ def settled(connection: Connection, op: str, **fields: Any) -> dict[str, Any]:
     def is_answered() -> bool:
         answers.append(connection.call(op, **fields))
         return answers[-1]["status"] != "UNAVAILABLE"
+
     wait_until(is_answered, what=f"an answer to {op}")
     return answers[-1]
 
@@ -61,11 +67,15 @@ class NameTableCase(unittest.TestCase):
         return Region({"name": name, "id": number, "created_ns": created_ns}, address, result["slot"])
 
     def drop(self, region: Region) -> None:
-        """Drops a region, and waits until its memory is free. If the machine stalls, the node may finish that after it has answered."""
+        """Drops a region, and waits until its memory is free. If the machine stalls, the node may finish that after it
+        has answered."""
         with self.grid.connect_as("root", self.grid.initial_nodes - 1) as root:
             self.ok(root, "drop_region", region=region.key)
-            wait_until(lambda: self.ok(root, "read", address=self.entry_address(region), length=8)["read"]["data"] != struct.pack("<Q", region.key["id"]),
-                       what="the entry to be freed")
+            wait_until(
+                lambda: self.ok(root, "read", address=self.entry_address(region), length=8)["read"]["data"]
+                != struct.pack("<Q", region.key["id"]),
+                what="the entry to be freed",
+            )
 
     def entry_address(self, region: Region) -> int:
         return self.grid.initial_nodes * int(self.grid.segment_size) - PAGE - ENTRY_BYTES * (region.slot + 1)

@@ -4,7 +4,9 @@
     with NamesGrid({"shop": 'names = "shop:*"  quota = "8MiB"'}) as grid:
         grid.mcomp_as("shop", "dict", "put", "shop:cart", "apples", "3")
 
-grid.mcomp() acts as an administrator. Wherever a user's name is expected, "root" is an administrator, and "node" is node 0."""
+grid.mcomp() acts as an administrator. Wherever a user's name is expected, "root" is an administrator, and "node" is
+node 0."""
+
 from __future__ import annotations
 
 import contextlib
@@ -41,7 +43,10 @@ class NamesGrid(Grid):
         running = {daemon: daemon.log().count(RELOADED) for daemon in self.past if daemon.process.poll() is None}
         for daemon in running:
             daemon.kill(signal.SIGHUP)
-        wait_until(lambda: all(daemon.log().count(RELOADED) > before for daemon, before in running.items()), what="all processes to reload mcomp.cfg")
+        wait_until(
+            lambda: all(daemon.log().count(RELOADED) > before for daemon, before in running.items()),
+            what="all processes to reload mcomp.cfg",
+        )
 
     def credentials(self, user: str) -> dict[str, str]:
         """Returns MCOMP_CERT, MCOMP_KEY and MCOMP_CA for a user. The first call issues its certificate."""
@@ -63,13 +68,23 @@ class NamesGrid(Grid):
         """Opens a raw connection as a user. The options are those of Connection. The caller closes it."""
         return Connection(self.port(node), tls=True, environment=self.environment_of(user), **options)
 
-    def mcomp_as(self, user: str, *arguments: Any, stdin: bytes = b"", check: bool = True, executable: str = "") -> subprocess.CompletedProcess[bytes]:
+    def mcomp_as(
+        self, user: str, *arguments: Any, stdin: bytes = b"", check: bool = True, executable: str = ""
+    ) -> subprocess.CompletedProcess[bytes]:
         """Like Grid.mcomp(), as a user. `executable` is another build of mcomp, such as that of an earlier release."""
         timeout = [] if "--timeout" in arguments else ["--timeout", PATIENCE]
-        done = subprocess.run([executable or program("mcomp"), "-c", self.config, *timeout, *map(str, arguments)], input=stdin, capture_output=True,
-                              timeout=2 * PATIENCE_S, check=False, env=self.environment_of(user))
+        done = subprocess.run(
+            [executable or program("mcomp"), "-c", self.config, *timeout, *map(str, arguments)],
+            input=stdin,
+            capture_output=True,
+            timeout=2 * PATIENCE_S,
+            check=False,
+            env=self.environment_of(user),
+        )
         if check and done.returncode != 0:
-            raise AssertionError(f"mcomp {arguments} as {user} ended with {done.returncode}: {done.stderr.decode('utf-8', 'replace')}")
+            raise AssertionError(
+                f"mcomp {arguments} as {user} ended with {done.returncode}: {done.stderr.decode('utf-8', 'replace')}"
+            )
         return done
 
 

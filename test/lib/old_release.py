@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Makes a node behave like an earlier release, which does not support some operations."""
+
 from __future__ import annotations
 
 from lib import wire

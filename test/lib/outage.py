@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs clients that send requests continuously and measure outages (test/integration/replication/outage.c)."""
+
 import re
 import subprocess
 from typing import Self
@@ -15,7 +16,9 @@ class Clients:
 
     def __init__(self, grid: Grid) -> None:
         self.unknown = 0
-        self.process = subprocess.Popen([program("outage"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            [program("outage"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
 
     def __enter__(self) -> Self:
         return self
@@ -28,7 +31,8 @@ class Clients:
             raise AssertionError("a client found something wrong")
 
     def report(self) -> dict[str, tuple[int, int]]:
-        """Returns (calls, longest call in ms) for each kind of client since the last report. Adds writes with an unknown outcome to `unknown`."""
+        """Returns (calls, longest call in ms) for each kind of client since the last report. Adds writes with an
+        unknown outcome to `unknown`."""
         self.process.stdin.write("\n")
         self.process.stdin.flush()
         line = self.process.stdout.readline()
@@ -38,7 +42,8 @@ class Clients:
         return {kind: (int(calls), int(longest)) for kind, calls, longest in re.findall(r"(\w+)=(\d+)/(\d+)", line)}
 
     def wait_until_all_are_served(self) -> int:
-        """Waits until every node has served every kind of client. Returns the longest call meanwhile, in milliseconds."""
+        """Waits until every node has served every kind of client. Returns the longest call meanwhile, in
+        milliseconds."""
         longest, left = 0, {kind: CALLS for kind in self.report()}
 
         def are_served() -> bool:

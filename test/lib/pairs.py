@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2 on this machine: each node has a home process and a second process. See docs/internals/replication.md."""
+"""A grid with copies = 2 on this machine: each node has a home process and a second process. See
+docs/internals/replication.md."""
+
 import contextlib
 import os
 import signal
@@ -17,10 +19,22 @@ WAITING, PRIMARY, BACKUP, FILLING = range(1, 5)  # StatusResult.copy_role
 
 SCHEMA["Request"][40] = ("records", "Records")  # proto/copies.proto
 SCHEMA["Response"][40] = ("records", "RecordsResult")
-SCHEMA["Records"] = {1: ("sender", "Sender"), 2: ("reign", "fixed64"), 3: ("first", "uint"), 4: ("records", "bytes"), 5: ("anew", "bool")}
+SCHEMA["Records"] = {
+    1: ("sender", "Sender"),
+    2: ("reign", "fixed64"),
+    3: ("first", "uint"),
+    4: ("records", "bytes"),
+    5: ("anew", "bool"),
+}
 SCHEMA["Request"][42] = ("join", "Join")
 SCHEMA["Join"] = {1: ("sender", "Sender"), 2: ("id", "uint"), 3: ("state", "bytes")}
-SCHEMA["Sender"] = {1: ("grid", "string"), 2: ("node", "uint"), 3: ("nodes", "uint"), 4: ("segment_size", "uint"), 6: ("second", "bool")}
+SCHEMA["Sender"] = {
+    1: ("grid", "string"),
+    2: ("node", "uint"),
+    3: ("nodes", "uint"),
+    4: ("segment_size", "uint"),
+    6: ("second", "bool"),
+}
 SCHEMA["RecordsResult"] = {1: ("applied", "uint"), 2: ("follows", "bool"), 3: ("differ", "*uint")}
 
 
@@ -49,7 +63,9 @@ class Pairs(Grid):
     def second_port(self, node: int = 0) -> int:
         return self.second_ports[node].number
 
-    def write_config(self, name: str | None = None, segment_size: str | None = None, *, copies: int = 2, **options: str) -> None:
+    def write_config(
+        self, name: str | None = None, segment_size: str | None = None, *, copies: int = 2, **options: str
+    ) -> None:
         super().write_config(name, segment_size, **options)
         while len(self.second_ports) < self.nodes:
             self.second_ports.append(Port())
@@ -59,15 +75,29 @@ class Pairs(Grid):
         with open(self.config, encoding="utf-8") as file:
             text = file.read()
         for node in range(self.nodes):
-            text = text.replace(f"node {node} {{ ", f'node {node} {{ second_address = "127.0.0.1:{self.cables[node].number}"  ')
+            text = text.replace(
+                f"node {node} {{ ", f'node {node} {{ second_address = "127.0.0.1:{self.cables[node].number}"  '
+            )
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(f"copies = {copies}\n{text}")
 
     def launch_second(self, node: int = 0) -> Daemon:
         """Starts a node's second process without waiting for it."""
-        second = Daemon("mcompd", ["--config", self.config, "--node", str(node), "--second", "--listen", f"127.0.0.1:{self.second_port(node)}"],
-                        self.path(f"second-{node}.err"),
-                        self.path(f"notify-second-{node}-{len(self.past)}"), self.environment)
+        second = Daemon(
+            "mcompd",
+            [
+                "--config",
+                self.config,
+                "--node",
+                str(node),
+                "--second",
+                "--listen",
+                f"127.0.0.1:{self.second_port(node)}",
+            ],
+            self.path(f"second-{node}.err"),
+            self.path(f"notify-second-{node}-{len(self.past)}"),
+            self.environment,
+        )
         self.past.append(second)
         return second
 
@@ -77,7 +107,8 @@ class Pairs(Grid):
             self.seconds[node].wait_notice("READY=1")
 
     def start(self, *nodes: int) -> None:
-        """Starts home processes, and second processes that were never started. Without arguments, starts all nodes and waits until each has two copies."""
+        """Starts home processes, and second processes that were never started. Without arguments, starts all nodes and
+        waits until each has two copies."""
         for node in set(nodes or range(self.nodes)) - set(self.seconds):
             self.start_second(node)
         super().start(*nodes)
@@ -87,7 +118,9 @@ class Pairs(Grid):
     def status(self, node: int = 0, *, second: bool = False) -> dict:
         """Returns a process's status, or {} if it does not respond."""
         try:
-            with Connection(self.second_port(node) if second else self.port(node), hello=False, tls=self.tls) as connection:
+            with Connection(
+                self.second_port(node) if second else self.port(node), hello=False, tls=self.tls
+            ) as connection:
                 return connection.call("status")["node_status"]
         except (Closed, OSError, Malformed):  # Malformed: a farewell
             return {}
@@ -98,8 +131,11 @@ class Pairs(Grid):
     def wait_for_copies(self, *nodes: int) -> None:
         """Waits until these nodes (by default all) have a primary and a backup that is in sync."""
         for node in nodes or range(self.nodes):
-            wait_until(lambda node=node: {self.status(node, second=second).get("copy_role") for second in (False, True)} == {PRIMARY, BACKUP},
-                       what=f"two copies of node {node}")
+            wait_until(
+                lambda node=node: {self.status(node, second=second).get("copy_role") for second in (False, True)}
+                == {PRIMARY, BACKUP},
+                what=f"two copies of node {node}",
+            )
 
     def kill_second(self, node: int = 0, number: int = signal.SIGKILL) -> int:
         """Like kill(), but for the second process."""
@@ -117,7 +153,10 @@ class Pairs(Grid):
         """Waits until each second process has the same bytes as its home process. No client may be writing."""
         for node in range(self.nodes):
             home, second = (f"/dev/shm/mcomp.{self.name}.{node}{end}" for end in ("", ".second"))
-            wait_until(lambda home=home, second=second: segment_data(home) == segment_data(second), what=f"the copies of node {node} to be equal")
+            wait_until(
+                lambda home=home, second=second: segment_data(home) == segment_data(second),
+                what=f"the copies of node {node} to be equal",
+            )
 
     def _end_all(self) -> list[str]:
         for second in self.seconds.values():
@@ -152,7 +191,7 @@ class Cable:
         self.passes = threading.Event()
         self.passes.set()
         self.first_s = 0.0  # delay of each connection's first bytes, to simulate a slow handshake
-        self.each_s = 0.0   # delay for each 64 KiB
+        self.each_s = 0.0  # delay for each 64 KiB
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Makes the Python client of this source tree importable: `from lib.python_client import mcomp`."""
+
 import os
 import sys
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A proxy between clients and a node that can inspect or rewrite each request."""
+
 from __future__ import annotations
 
 import socket
@@ -11,8 +12,8 @@ from lib.grid import Grid
 
 
 class Relay:
-    """A proxy for node 0 of a running grid. It rewrites mcomp.cfg, so that new clients connect to it. `change` receives each request body and returns the body
-    to forward."""
+    """A proxy for node 0 of a running grid. It rewrites mcomp.cfg, so that new clients connect to it. `change` receives
+    each request body and returns the body to forward."""
 
     def __init__(self, grid: Grid, change: Callable[[bytes], bytes]) -> None:
         self.server, self.change = grid.port(0), change
@@ -20,7 +21,7 @@ class Relay:
         with open(grid.config, encoding="utf-8") as file:
             text = file.read()
         with open(grid.config, "w", encoding="utf-8") as file:
-            file.write(text.replace(f":{self.server}\"", f":{self.listener.getsockname()[1]}\""))
+            file.write(text.replace(f':{self.server}"', f':{self.listener.getsockname()[1]}"'))
         self.sockets: list[socket.socket] = []
         self.threads = [threading.Thread(target=self._accept)]
 
@@ -66,8 +67,8 @@ class Relay:
                 buffer += data
                 size, at = wire.take_varint(buffer, 0)
                 while size is not None and len(buffer) - at >= size:
-                    to.sendall(wire.frame(change(bytes(buffer[at:at + size]))))
-                    del buffer[:at + size]
+                    to.sendall(wire.frame(change(bytes(buffer[at : at + size]))))
+                    del buffer[: at + size]
                     size, at = wire.take_varint(buffer, 0)
             to.shutdown(socket.SHUT_WR)
         except OSError:  # the peer has closed

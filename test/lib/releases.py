@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Earlier releases of mcomp, taken from the repository's history. They are kept in the build directory, under test/releases."""
+"""Earlier releases of mcomp, taken from the repository's history. They are kept in the build directory, under
+test/releases."""
+
 from __future__ import annotations
 
 import fcntl
@@ -32,7 +34,9 @@ def sources(commit: str) -> str:
         try:
             archive = subprocess.run(["git", "-C", TOP, "archive", commit], capture_output=True, check=True).stdout
         except (OSError, subprocess.CalledProcessError):
-            raise unittest.SkipTest(f"the commit {commit} is not available: clone the repository with its history, or run 'git fetch --unshallow'") from None
+            raise unittest.SkipTest(
+                f"the commit {commit} is not available: clone the repository with its history, or run 'git fetch --unshallow'"
+            ) from None
         os.makedirs(f"{path}.tmp", exist_ok=True)
         subprocess.run(["tar", "-x", "-C", f"{path}.tmp"], input=archive, check=True)
         os.rename(f"{path}.tmp", path)
@@ -60,7 +64,21 @@ def _build(commit: str, target: str) -> str:
     path = os.path.join(build, target)
     with _locked_cache():
         if not os.path.exists(path):
-            subprocess.run(["cmake", "-S", top, "-B", build, "-G", "Ninja", "-DMCOMP_TESTS=OFF", "-DCMAKE_BUILD_TYPE=Release", "-DCMAKE_C_FLAGS_RELEASE=-O1"],
-                           stdout=subprocess.DEVNULL, check=True)
+            subprocess.run(
+                [
+                    "cmake",
+                    "-S",
+                    top,
+                    "-B",
+                    build,
+                    "-G",
+                    "Ninja",
+                    "-DMCOMP_TESTS=OFF",
+                    "-DCMAKE_BUILD_TYPE=Release",
+                    "-DCMAKE_C_FLAGS_RELEASE=-O1",
+                ],
+                stdout=subprocess.DEVNULL,
+                check=True,
+            )
             subprocess.run(["cmake", "--build", build, "--target", target], stdout=subprocess.DEVNULL, check=True)
     return path

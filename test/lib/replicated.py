@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2 and a council, so that nodes fail over between their two processes. All run on this machine. See docs/internals/replication.md."""
+"""A grid with copies = 2 and a council, so that nodes fail over between their two processes. All run on this machine.
+See docs/internals/replication.md."""
+
 import glob
 import os
 import signal
@@ -17,8 +19,9 @@ STATUS_S = 20  # timeout of a status request: the process may be frozen or parti
 
 
 class ReplicatedGrid(Grid):
-    """Processes are identified by (node, side). Machine i runs the home process of node i and the second process of node i - 1. With `own_disks`, each machine
-    has its own directory for snapshots and state. The second process of an added node runs on one of the initial machines."""
+    """Processes are identified by (node, side). Machine i runs the home process of node i and the second process of
+    node i - 1. With `own_disks`, each machine has its own directory for snapshots and state. The second process of an
+    added node runs on one of the initial machines."""
 
     def __init__(self, nodes: int = 3, own_disks: bool = False, **options) -> None:
         super().__init__(nodes=nodes, start=False, **options)
@@ -53,7 +56,10 @@ class ReplicatedGrid(Grid):
             if self.snapd:
                 second += f'second_snapshot_address = "{host}:{self.second_snapshot_ports[node].number}"  '
             text = text.replace(f"node {node} {{ ", f"node {node} {{ {second}")
-        paths = [self.config, *(self.disk(machine, "mcomp.cfg") for machine in range(self.nodes if self.own_disks else 0))]
+        paths = [
+            self.config,
+            *(self.disk(machine, "mcomp.cfg") for machine in range(self.nodes if self.own_disks else 0)),
+        ]
         return dict.fromkeys(paths, f"copies = 2\n{text}")
 
     # ---- machines ----
@@ -64,7 +70,10 @@ class ReplicatedGrid(Grid):
         return (node + side) % self.initial_nodes
 
     def processes_of(self, machine: int) -> list[tuple[int, int]]:
-        return [(machine, HOME), *((node, SECOND) for node in range(self.nodes) if self.machine_of(node, SECOND) == machine)]
+        return [
+            (machine, HOME),
+            *((node, SECOND) for node in range(self.nodes) if self.machine_of(node, SECOND) == machine),
+        ]
 
     def disk(self, machine: int, name: str) -> str:
         """Returns the path of a file on this machine's disk. Only for grids with `own_disks`."""
@@ -76,7 +85,12 @@ class ReplicatedGrid(Grid):
     def cut_power(self, *machines: int) -> None:
         """Cuts the power of these machines at once. They lose their memory but keep their disks."""
         which = [process for machine in machines for process in self.processes_of(machine)]
-        daemons = [daemon for process in which for daemon in (self.processes[process], self.snapshot_processes.get(process)) if daemon]
+        daemons = [
+            daemon
+            for process in which
+            for daemon in (self.processes[process], self.snapshot_processes.get(process))
+            if daemon
+        ]
         running = [daemon for daemon in daemons if daemon.process.poll() is None]
         for daemon in running:
             daemon.kill(signal.SIGKILL)
@@ -103,18 +117,36 @@ class ReplicatedGrid(Grid):
     def start_processes(self, *which: tuple[int, int]) -> None:
         """Starts servers without waiting, since most cannot serve until others are up."""
         for node, side in which:
-            arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
-            self.processes[node, side] = Daemon("mcompd", arguments, self.path(f"{'second' if side else 'node'}-{node}.err"),
-                                                self.path(f"notify-{node}-{len(self.past)}"), self.daemon_environment(node, side), self.launcher_of(node, side))
+            arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (
+                ["--second"] if side == SECOND else []
+            )
+            self.processes[node, side] = Daemon(
+                "mcompd",
+                arguments,
+                self.path(f"{'second' if side else 'node'}-{node}.err"),
+                self.path(f"notify-{node}-{len(self.past)}"),
+                self.daemon_environment(node, side),
+                self.launcher_of(node, side),
+            )
             self.past.append(self.processes[node, side])
 
     def start_snapshot_processes(self, *which: tuple[int, int]) -> None:
         """Starts snapshot processes and waits until they are ready."""
         started = []
         for node, side in which:
-            arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
-            started.append(Daemon("mcomp-snapd", arguments, self.path(f"snapd-{'second' if side else 'home'}-{node}.err"),
-                                  self.path(f"notify-snapd-{node}-{len(self.past)}"), self.daemon_environment(node, side), self.launcher_of(node, side)))
+            arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (
+                ["--second"] if side == SECOND else []
+            )
+            started.append(
+                Daemon(
+                    "mcomp-snapd",
+                    arguments,
+                    self.path(f"snapd-{'second' if side else 'home'}-{node}.err"),
+                    self.path(f"notify-snapd-{node}-{len(self.past)}"),
+                    self.daemon_environment(node, side),
+                    self.launcher_of(node, side),
+                )
+            )
             self.snapshot_processes[node, side] = started[-1]
             self.past.append(started[-1])
         for process in started:
@@ -138,10 +170,12 @@ class ReplicatedGrid(Grid):
 
     def primary(self, node: int) -> int:
         """Waits until the node has a primary and a backup that is in sync, and returns the primary's side."""
+
         def find_primary() -> list[int]:
             statuses = [self.status(node, side) for side in (HOME, SECOND)]
             roles = [one.get("copy_role") for one in statuses if one.get("copies") == 2]
             return [roles.index(PRIMARY)] if sorted(roles) == [PRIMARY, BACKUP] else []
+
         return wait_until(find_primary, what=f"node {node} to have two copies")[0]
 
     def wait_for_two_copies(self) -> None:
@@ -149,8 +183,11 @@ class ReplicatedGrid(Grid):
             self.primary(node)
 
     def count_takeovers(self) -> int:
-        """Returns how often a process has begun to serve without a backup. Besides a start or a kill, a stall of the primary causes that."""
-        return sum("op=serve" in line and ", alone" in line for process in self.past for line in process.log().splitlines())
+        """Returns how often a process has begun to serve without a backup. Besides a start or a kill, a stall of the
+        primary causes that."""
+        return sum(
+            "op=serve" in line and ", alone" in line for process in self.past for line in process.log().splitlines()
+        )
 
     def memory(self, node: int, side: int) -> str:
         return f"{SHARED_MEMORY}/mcomp.{self.name}.{node}{'.second' if side == SECOND else ''}"
@@ -158,8 +195,10 @@ class ReplicatedGrid(Grid):
     def assert_copies_are_equal(self) -> None:
         """Waits until both copies of each node are equal. No client may be writing."""
         for node in range(self.nodes):
-            wait_until(lambda node=node: segment_data(self.memory(node, HOME)) == segment_data(self.memory(node, SECOND)),
-                       what=f"the copies of node {node} to be equal")
+            wait_until(
+                lambda node=node: segment_data(self.memory(node, HOME)) == segment_data(self.memory(node, SECOND)),
+                what=f"the copies of node {node} to be equal",
+            )
 
     def kill_process(self, node: int, side: int, number: int = signal.SIGKILL) -> None:
         self.processes[node, side].kill(number)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends the individual requests of a restore."""
+
 from __future__ import annotations
 
 from lib.snapshots import crc32c
@@ -29,7 +30,9 @@ class Restorer:
     def data(self, node, address, data=b"", zeros=0, crc=None):
         if crc is None:
             crc = crc32c(address.to_bytes(8, "little") + zeros.to_bytes(8, "little") + data)
-        return self.nodes[node].call("restore_data", restore_id=self.number, address=address, zeros=zeros, crc32c=crc, data=data)
+        return self.nodes[node].call(
+            "restore_data", restore_id=self.number, address=address, zeros=zeros, crc32c=crc, data=data
+        )
 
     def end(self, node, phase):
         return self.nodes[node].call("restore_end", restore_id=self.number, phase=phase)

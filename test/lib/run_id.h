@@ -6,8 +6,9 @@
 
 #include "base/err.h"
 
-/** Returns a random number of at most nine digits, for the name of a file in /dev/shm. A process id would not do: a killed test leaves its files behind, and
- *  a later one can get the same id. The number is the same for all calls from one source file. Make the first call before starting threads. */
+/** Returns a random number of at most nine digits, for the name of a file in /dev/shm. A process id would not do: a
+ *  killed test leaves its files behind, and a later one can get the same id. The number is the same for all calls from
+ *  one source file. Make the first call before starting threads. */
 static inline unsigned test_run_id(void)
 {
     static unsigned id;

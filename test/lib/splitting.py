@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Grids with migration = "full", the program that fills their dictionaries, and a reader of their region directory."""
+
 from __future__ import annotations
 
 import contextlib
@@ -43,6 +44,7 @@ class SplittingGrid(Grid):
 @dataclasses.dataclass
 class Entry:
     """An entry of the region directory, decoded as docs/internals/regions.md describes it."""
+
     slot: int
     stored: bytes
     name: str
@@ -72,11 +74,22 @@ def read_directory(grid: SplittingGrid) -> list[Entry]:
     data = read_bytes(grid, slot_address(grid, slots - 1), slots * ENTRY_BYTES)
     entries = []
     for slot in range(slots):
-        stored = data[(slots - 1 - slot) * ENTRY_BYTES:][:ENTRY_BYTES]
+        stored = data[(slots - 1 - slot) * ENTRY_BYTES :][:ENTRY_BYTES]
         state, flags = struct.unpack_from("<II", stored, 8)
         if state:
             address, length = struct.unpack_from("<QQ", stored, 208 if flags & EXTENDED else 16)
-            entries.append(Entry(slot, stored, stored[80:144].rstrip(b"\0").decode(), state, flags, address, length, struct.unpack_from("<II", stored, 248)))
+            entries.append(
+                Entry(
+                    slot,
+                    stored,
+                    stored[80:144].rstrip(b"\0").decode(),
+                    state,
+                    flags,
+                    address,
+                    length,
+                    struct.unpack_from("<II", stored, 248),
+                )
+            )
     return entries
 
 
@@ -87,7 +100,11 @@ def find_entry(grid: SplittingGrid, name: str) -> Entry:
 
 def parts_of(grid: SplittingGrid, name: str) -> list[Entry]:
     """Returns the entries of a dictionary, in the order of their hash ranges."""
-    parts = [entry for entry in read_directory(grid) if re.fullmatch(rf"dict(-\d+)?/{name}", entry.name) and entry.state == IN_USE]
+    parts = [
+        entry
+        for entry in read_directory(grid)
+        if re.fullmatch(rf"dict(-\d+)?/{name}", entry.name) and entry.state == IN_USE
+    ]
     return sorted(parts, key=lambda entry: entry.hashes)
 
 
@@ -96,7 +113,8 @@ def is_migrating(grid: SplittingGrid) -> bool:
 
 
 def stop_migrations(grid: SplittingGrid) -> None:
-    """Restarts the servers, which makes them forget the demands of earlier puts. Without added nodes, no part then moves until the next put."""
+    """Restarts the servers, which makes them forget the demands of earlier puts. Without added nodes, no part then
+    moves until the next put."""
     grid.stop()
     grid.start()
     wait_until(lambda: not is_migrating(grid), what="the drop of unfinished migrations")
@@ -130,7 +148,9 @@ class Grower:
 def growing(grid: Grid, name: str, **options: int) -> Iterator[Grower]:
     """Runs the grower, whose checks go on until the end of the block. The options are those of its usage."""
     arguments = [program("grower"), grid.config, name, *(f"{key}={value}" for key, value in options.items())]
-    with subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+    with subprocess.Popen(
+        arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
+    ) as process:
         try:
             grower = Grower(process)
             yield grower

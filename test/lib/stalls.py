@@ -3,6 +3,7 @@
 
 A case is repeated only if it raises Late and a stall was measured during that attempt. Any other failure is final.
 Each repeat is printed, and appended to the file $MCOMP_TEST_REPEATS if that is set."""
+
 import contextlib
 import os
 import re
@@ -18,8 +19,10 @@ T = TypeVar("T")
 SCALE_MAX = 64
 SAMPLE_S = 0.02
 # Client messages for a timeout that expired before the node had either answered or refused the connection.
-NO_ANSWER = re.compile(r"no answer within|still waiting for an answer|accepted no requests|no connection within"
-                       r"|no response to Hello|did not answer in time|timed out")
+NO_ANSWER = re.compile(
+    r"no answer within|still waiting for an answer|accepted no requests|no connection within"
+    r"|no response to Hello|did not answer in time|timed out"
+)
 
 
 class Late(AssertionError):

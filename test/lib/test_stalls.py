@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A case is repeated only if it was late during a stall, and each repeat is reported."""
+
 import contextlib
 import io
 import json
@@ -60,8 +61,13 @@ class Repeats(unittest.TestCase):
             self.assertEqual(meter.seconds > 0, is_stall)
 
     def test_host_repeats_after_it_was_suspended(self):
-        with subprocess.Popen([sys.executable, HOST, "case", "200"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                              stderr=subprocess.DEVNULL, text=True) as host:
+        with subprocess.Popen(
+            [sys.executable, HOST, "case", "200"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+        ) as host:
             self.assertEqual(json.loads(host.stdout.readline()), {"scale": 1})
             host.send_signal(signal.SIGSTOP)
             os.waitid(os.P_PID, host.pid, os.WSTOPPED)

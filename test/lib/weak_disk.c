@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An LD_PRELOAD library that lets tests simulate the loss of a server's unsynced journal writes.
  *
- * Before each write, the old bytes are appended to the undo log $MCOMP_TEST_DISK/PID, as a 64-bit offset, a 64-bit length and the data. A sync empties the undo
- * log. $MCOMP_TEST_DISK_MS is added to the duration of each sync. Files in $MCOMP_TEST_DISK switch on faults while they exist:
+ * Before each write, the old bytes are appended to the undo log $MCOMP_TEST_DISK/PID, as a 64-bit offset, a 64-bit
+ * length and the data. A sync empties the undo log. $MCOMP_TEST_DISK_MS is added to the duration of each sync. Files in
+ * $MCOMP_TEST_DISK switch on faults while they exist:
  *
  *   broken   syncs fail with EIO
  *   full     writes fail with ENOSPC, as on a copy-on-write file system

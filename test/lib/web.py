@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs `mcomp web` and sends requests to it."""
+
 from __future__ import annotations
 
 import contextlib
@@ -17,8 +18,13 @@ class Web:
 
     def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
         self.port, self.owns_port = port or Port(host), not port
-        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
-                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(environment or {})})
+        self.process = subprocess.Popen(
+            [program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env={**os.environ, **(environment or {})},
+        )
         self.address = self.process.stdout.readline().strip()
         self.token = self.address.partition("#token=")[2]
 
@@ -37,7 +43,9 @@ class Web:
         connection = http.client.HTTPConnection("127.0.0.1", self.port.number)
         headers = {"X-Mcomp-Token": self.token, **{name.replace("_", "-"): value for name, value in headers.items()}}
         with contextlib.closing(connection):
-            connection.request(method, path, headers={name: value for name, value in headers.items() if value is not None})
+            connection.request(
+                method, path, headers={name: value for name, value in headers.items() if value is not None}
+            )
             response = connection.getresponse()
             return response.status, response.read(), response.headers
 

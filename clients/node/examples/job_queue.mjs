@@ -11,9 +11,15 @@ const grid = await Grid.open();
 const squares = grid.jobs("squares");
 const totals = grid.dict("squares");
 if (command === "work") {
+    // atomically completes and counts
     for await (const job of squares)
-        await job.run((number) => grid.transaction().done(job).add(totals, "total", number ** 2).commit()); // atomically completes and counts
+        await job.run((number) =>
+            grid
+                .transaction()
+                .done(job)
+                .add(totals, "total", number ** 2)
+                .commit(),
+        );
 }
-for (let number = 1; number <= Number(count); number++)
-    await squares.put(number);
+for (let number = 1; number <= Number(count); number++) await squares.put(number);
 await grid.close();

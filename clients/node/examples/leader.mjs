@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Leader election. Start it several times: one process leads and counts while the others wait. If the leader is killed, another one continues the count.
+// Leader election. Start it several times: one process leads and counts while the others wait. If the leader is killed,
+// another one continues the count.
 //
 //     node leader.mjs NAME
 import {setTimeout} from "node:timers/promises";
@@ -14,8 +15,7 @@ const grid = await Grid.open();
 const counter = await grid.createRegion("count", {length: 8, orOpen: true});
 for (;;) {
     const leader = await grid.election("counter", {name}); // waits until this process is the leader
-    while (await count(leader))
-        await setTimeout(100);
+    while (await count(leader)) await setTimeout(100);
     leader.release();
     console.log(`${name} no longer leads`);
 }
@@ -27,8 +27,7 @@ async function count(leader) {
     try {
         await counter.transaction().fence(leader).writeWord(0, next).commit();
     } catch (error) {
-        if (error instanceof McompError && error.status === "ABORTED")
-            return false;
+        if (error instanceof McompError && error.status === "ABORTED") return false;
         throw error;
     }
     console.log(`${name} ${next}`);

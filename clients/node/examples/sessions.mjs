@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A web service that keeps its sessions in the grid. Start it on several ports: each process knows all visitors, and any of them may be killed.
+// A web service that keeps its sessions in the grid. Start it on several ports: each process knows all visitors, and
+// any of them may be killed.
 //
 //     node sessions.mjs PORT
 import {randomBytes} from "node:crypto";
@@ -12,7 +13,8 @@ const sessions = grid.dict("sessions", {expireMs: 30 * 60 * 1000}); // maps a se
 createServer(async (request, response) => {
     try {
         let session = /session=([0-9a-f]{32})/.exec(request.headers.cookie ?? "")?.[1];
-        if (!session || !(await sessions.renew(session))) // never accept an id that the visitor chose
+        if (!session || !(await sessions.renew(session)))
+            // never accept an id that the visitor chose
             session = randomBytes(16).toString("hex");
         const visits = await sessions.add(session);
         response.setHeader("Set-Cookie", `session=${session}; HttpOnly; SameSite=Lax`);

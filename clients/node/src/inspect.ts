@@ -11,9 +11,14 @@ import {Dictionary, Limiter} from "./structures/dictionary.js";
 import {Queue} from "./structures/jobs.js";
 import {Worker} from "./structures/worker.js";
 
-function defineInspect<Kind extends object>(Class: {readonly prototype: Kind; readonly name: string}, summarize: (instance: Kind) => object): void {
+function defineInspect<Kind extends object>(
+    Class: {readonly prototype: Kind; readonly name: string},
+    summarize: (instance: Kind) => object,
+): void {
     const value = function (this: Kind, _depth: number, options: InspectOptions) {
-        return this === Class.prototype ? Class.name : `${Class.name} ${inspect(summarize(this), {...options, breakLength: Infinity})}`;
+        return this === Class.prototype
+            ? Class.name
+            : `${Class.name} ${inspect(summarize(this), {...options, breakLength: Infinity})}`;
     };
     Object.defineProperty(Class.prototype, inspect.custom, {value, configurable: true, writable: true});
 }
@@ -26,5 +31,7 @@ defineInspect(Dictionary, (instance) => ({name: instance["store"].name}));
 defineInspect(Limiter, (instance) => ({name: instance["entries"].name}));
 defineInspect(Queue, (instance) => ({name: instance["store"].name}));
 defineInspect(Worker, (instance) => ({queues: instance["stores"].map(({name}) => name)}));
-defineInspect(Transaction, (instance) => Object.fromEntries(Object.entries(instance["items"]).map(([kind, items]) => [kind, items.length])));
+defineInspect(Transaction, (instance) =>
+    Object.fromEntries(Object.entries(instance["items"]).map(([kind, items]) => [kind, items.length])),
+);
 defineInspect(Watch, (instance) => ({address: instance["address"], length: instance["copy"].length}));

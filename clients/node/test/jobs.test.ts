@@ -13,7 +13,9 @@ import {QueueStore} from "../src/structures/queue_store.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 import {Late, repeatIfStalled} from "./stalls.js";
 
-const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
+const MIB = 1 << 20,
+    NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0},
+    DAY = 86400000;
 const USERS = {worker: `names = "blocked-*"  quota = "all"`};
 
 /** Takes the next job, and fails the test if none arrives. */
@@ -40,12 +42,15 @@ function spawnClient(config: string, code: string): ChildProcess {
     return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
 }
 
-/** Returns true if a worker keeps its job while its event loop is blocked for two leases and the queue grows. If `isInFlight` is set, it blocks before reading
- *  the response to its take. */
+/** Returns true if a worker keeps its job while its event loop is blocked for two leases and the queue grows. If
+ *  `isInFlight` is set, it blocks before reading the response to its take. */
 async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, isInFlight: boolean): Promise<boolean> {
-    const name = `blocked-${leaseMs}-${isInFlight}`, queue = grid.jobs(name, {size: MIB});
+    const name = `blocked-${leaseMs}-${isInFlight}`,
+        queue = grid.jobs(name, {size: MIB});
     await queue.counts();
-    const worker = spawnClient(config, `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
+    const worker = spawnClient(
+        config,
+        `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
         await queue.take();
         const taking = queue.take({waitMs: ${PATIENCE}});
         await grid.nodeStatus(0);
@@ -53,14 +58,14 @@ async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, is
         if (!${isInFlight}) await taking;
         fs.readSync(0, Buffer.alloc(1));
         const job = await taking;
-        console.log(job.attempts === 1 && await job.done());`);
+        console.log(job.attempts === 1 && await job.done());`,
+    );
     const lines = createInterface({input: worker.stdout!})[Symbol.asyncIterator]();
     await lines.next();
     await queue.put("x");
     await Promise.all(Array.from({length: 30}, () => queue.put(Buffer.alloc(50000), {delayMs: DAY})));
     const stolen = await queue.take({waitMs: 2 * leaseMs});
-    if (stolen)
-        worker.kill();
+    if (stolen) worker.kill();
     worker.stdin!.end();
     return (await lines.next()).value === "true";
 }
@@ -68,109 +73,146 @@ async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, is
 describe("job queues", () => {
     const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
 
-    test("keep jobs until they are done", shared(async (grid) => {
-        const mails = grid.jobs("mails"), values = [{to: "ana"}, "grün", Buffer.from([255]), 7, 0.5, null], seen: unknown[] = [];
-        assert.equal(await mails.take(), undefined);
-        for (const [i, value] of values.entries())
-            assert.equal(await mails.put(value), i + 1);
-        await mails.put("later", {delayMs: 1e9});
-        assert.deepEqual(await mails.counts(), {...NONE, waiting: 6, delayed: 1});
-        for await (const job of mails) {
-            await job.run((value) => seen.push(value));
-            if (seen.length === values.length)
-                break;
-        }
-        assert.deepEqual([seen, await mails.counts()], [values, {...NONE, delayed: 1}]);
-        for (const call of [() => mails.put("x".repeat(MIB + 1)), () => mails.put(1, {delayMs: -1}), () => grid.jobs("no names").put(1)])
-            assert.equal((await failure(call())).status, "INVALID_ARGUMENT");
-        for (const options of [{leaseMs: 500}, {leaseMs: DAY + 1}, {attempts: 10001}, {attempts: 0}, {pauseMs: NaN}, {size: 65536}])
-            assert.throws(() => grid.jobs("mails", options), {status: "INVALID_ARGUMENT"});
-        await assert.rejects(mails.take({waitMs: -1}), RangeError);
-    }));
+    test(
+        "keep jobs until they are done",
+        shared(async (grid) => {
+            const mails = grid.jobs("mails"),
+                values = [{to: "ana"}, "grün", Buffer.from([255]), 7, 0.5, null],
+                seen: unknown[] = [];
+            assert.equal(await mails.take(), undefined);
+            for (const [i, value] of values.entries()) assert.equal(await mails.put(value), i + 1);
+            await mails.put("later", {delayMs: 1e9});
+            assert.deepEqual(await mails.counts(), {...NONE, waiting: 6, delayed: 1});
+            for await (const job of mails) {
+                await job.run((value) => seen.push(value));
+                if (seen.length === values.length) break;
+            }
+            assert.deepEqual([seen, await mails.counts()], [values, {...NONE, delayed: 1}]);
+            for (const call of [
+                () => mails.put("x".repeat(MIB + 1)),
+                () => mails.put(1, {delayMs: -1}),
+                () => grid.jobs("no names").put(1),
+            ])
+                assert.equal((await failure(call())).status, "INVALID_ARGUMENT");
+            for (const options of [
+                {leaseMs: 500},
+                {leaseMs: DAY + 1},
+                {attempts: 10001},
+                {attempts: 0},
+                {pauseMs: NaN},
+                {size: 65536},
+            ])
+                assert.throws(() => grid.jobs("mails", options), {status: "INVALID_ARGUMENT"});
+            await assert.rejects(mails.take({waitMs: -1}), RangeError);
+        }),
+    );
 
-    test("wake waiting workers, even if the queue was dropped meanwhile", shared(async (grid) => {
-        const mails = grid.jobs<number>("mails", {leaseMs: DAY});
-        for (const drop of [false, true]) {
-            await mails.counts();
-            const workers = Promise.all([0, 1, 2, 3].map(async () => {
+    test(
+        "wake waiting workers, even if the queue was dropped meanwhile",
+        shared(async (grid) => {
+            const mails = grid.jobs<number>("mails", {leaseMs: DAY});
+            for (const drop of [false, true]) {
+                await mails.counts();
+                const workers = Promise.all(
+                    [0, 1, 2, 3].map(async () => {
+                        const job = await take(mails);
+                        assert.ok(await job.done());
+                        return job.data;
+                    }),
+                );
+                if (drop) await grid.dropRegion("jobs/mails");
+                for (const number of [0, 1, 2, 3]) await grid.jobs("mails").put(number);
+                assert.deepEqual((await workers).sort(), [0, 1, 2, 3]);
+            }
+        }),
+    );
+
+    test(
+        "retry a job after an error until its attempts are used up",
+        shared(async (grid) => {
+            const errors: unknown[] = [],
+                mails = grid.jobs("mails", {
+                    attempts: 3,
+                    pauseMs: 0,
+                    onError: (error, {attempts}) => errors.push([error, attempts]),
+                });
+            await mails.put("x");
+            for (const attempt of [1, 2]) {
                 const job = await take(mails);
+                await job.run(() => Promise.reject(new Error("no such mailbox")));
+                assert.deepEqual([errors.pop(), job.lost.aborted], [[new Error("no such mailbox"), attempt], true]);
+            }
+            await assert.rejects(async () => {
+                for await (const job of mails) throw new Error(`not ${String(job.data)}`);
+            }, /not x/);
+            assert.deepEqual([await mails.take(), errors], [undefined, []]);
+            const [failed] = await mails.failed();
+            assert.deepEqual([failed!.data, failed!.attempts, await mails.counts()], ["x", 3, {...NONE, failed: 1}]);
+            assert.ok(await failed!.retry());
+            const job = await take(mails);
+            assert.equal(job.attempts, 1);
+            assert.ok(await job.retry({delayMs: 1e9}));
+            assert.equal(await job.done(), false);
+            assert.deepEqual(await mails.counts(), {...NONE, delayed: 1});
+        }),
+    );
+
+    test(
+        "get jobs back from programs that exit",
+        shared(async (grid, servers) => {
+            const mails = grid.jobs("mails", {leaseMs: DAY}),
+                takeReleased = async (what: string) => {
+                    const job = await take(mails);
+                    assert.equal(job.attempts, 1, what);
+                    return job;
+                };
+            await mails.put("x");
+            const end = new AbortController();
+            for await (const job of mails.each({signal: end.signal}))
+                await job.run(() => {
+                    end.abort();
+                    throw new Error("the program ends");
+                });
+            const other = await servers.open(),
+                others = other.jobs("mails", {leaseMs: DAY});
+            const held = await take(others);
+            const waiting = failure(others.take({waitMs: PATIENCE}));
+            await other.close();
+            // this also keeps the job from being garbage collected, after which it would not be released
+            assert.ok(held.lost.aborted);
+            assert.equal((await waiting).status, "CANCELLED");
+            assert.equal((await failure(others.take())).status, "CANCELLED");
+            const program = spawnClient(
+                servers.config,
+                "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000}).take({waitMs: 300000}); console.log(job.data)",
+            );
+            const [line, code] = await Promise.all([
+                createInterface({input: program.stdout!})[Symbol.asyncIterator]().next(),
+                new Promise((resolve) => program.once("close", resolve)),
+            ]);
+            assert.deepEqual([line.value, code], ["x", 0]);
+            let job = await takeReleased("a program that has ended");
+            await job.done();
+
+            for (let i = 0; i < 300; i++) {
+                // cancel the take at varying points
+                const waiting = new AbortController(),
+                    taking = mails.take({waitMs: PATIENCE, signal: waiting.signal}).catch(() => undefined);
+                const putting = mails.put(i);
+                for (let turns = i % 10; turns > 0; turns--) await turn();
+                waiting.abort();
+                await putting;
+                job = (await taking) ?? (await takeReleased("a call that was cancelled"));
                 assert.ok(await job.done());
-                return job.data;
-            }));
-            if (drop)
-                await grid.dropRegion("jobs/mails");
-            for (const number of [0, 1, 2, 3])
-                await grid.jobs("mails").put(number);
-            assert.deepEqual((await workers).sort(), [0, 1, 2, 3]);
-        }
-    }));
+            }
+        }),
+    );
 
-    test("retry a job after an error until its attempts are used up", shared(async (grid) => {
-        const errors: unknown[] = [], mails = grid.jobs("mails", {attempts: 3, pauseMs: 0, onError: (error, {attempts}) => errors.push([error, attempts])});
-        await mails.put("x");
-        for (const attempt of [1, 2]) {
-            const job = await take(mails);
-            await job.run(() => Promise.reject(new Error("no such mailbox")));
-            assert.deepEqual([errors.pop(), job.lost.aborted], [[new Error("no such mailbox"), attempt], true]);
-        }
-        await assert.rejects(async () => {
-            for await (const job of mails)
-                throw new Error(`not ${String(job.data)}`);
-        }, /not x/);
-        assert.deepEqual([await mails.take(), errors], [undefined, []]);
-        const [failed] = await mails.failed();
-        assert.deepEqual([failed!.data, failed!.attempts, await mails.counts()], ["x", 3, {...NONE, failed: 1}]);
-        assert.ok(await failed!.retry());
-        const job = await take(mails);
-        assert.equal(job.attempts, 1);
-        assert.ok(await job.retry({delayMs: 1e9}));
-        assert.equal(await job.done(), false);
-        assert.deepEqual(await mails.counts(), {...NONE, delayed: 1});
-    }));
-
-    test("get jobs back from programs that exit", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails", {leaseMs: DAY}), takeReleased = async (what: string) => {
-            const job = await take(mails);
-            assert.equal(job.attempts, 1, what);
-            return job;
-        };
-        await mails.put("x");
-        const end = new AbortController();
-        for await (const job of mails.each({signal: end.signal}))
-            await job.run(() => {
-                end.abort();
-                throw new Error("the program ends");
-            });
-        const other = await servers.open(), others = other.jobs("mails", {leaseMs: DAY});
-        const held = await take(others);
-        const waiting = failure(others.take({waitMs: PATIENCE}));
-        await other.close();
-        assert.ok(held.lost.aborted); // this also keeps the job from being garbage collected, after which it would not be released
-        assert.equal((await waiting).status, "CANCELLED");
-        assert.equal((await failure(others.take())).status, "CANCELLED");
-        const program = spawnClient(servers.config,
-            "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000}).take({waitMs: 300000}); console.log(job.data)");
-        const [line, code] = await Promise.all([createInterface({input: program.stdout!})[Symbol.asyncIterator]().next(),
-            new Promise((resolve) => program.once("close", resolve))]);
-        assert.deepEqual([line.value, code], ["x", 0]);
-        let job = await takeReleased("a program that has ended");
-        await job.done();
-
-        for (let i = 0; i < 300; i++) { // cancel the take at varying points
-            const waiting = new AbortController(), taking = mails.take({waitMs: PATIENCE, signal: waiting.signal}).catch(() => undefined);
-            const putting = mails.put(i);
-            for (let turns = i % 10; turns > 0; turns--)
-                await turn();
-            waiting.abort();
-            await putting;
-            job = await taking ?? await takeReleased("a call that was cancelled");
-            assert.ok(await job.done());
-        }
-    }));
-
-    test("renew the lease while the program holds the job, even across a server crash", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB},
-        async (grid, servers) => {
-            const mails = grid.jobs("mails", {leaseMs: DAY}), store = mails["store"], renew = store.renew.bind(store);
+    test("renew the lease while the program holds the job, even across a server crash", () =>
+        TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid, servers) => {
+            const mails = grid.jobs("mails", {leaseMs: DAY}),
+                store = mails["store"],
+                renew = store.renew.bind(store);
             await mails.put("x");
             const job = await take(mails);
             await servers.do("kill", 0);
@@ -182,9 +224,11 @@ describe("job queues", () => {
             assert.equal(await mails.take({waitMs: Math.max(0, expiry - performance.now())}), undefined);
             assert.deepEqual([job.lost.aborted, await job.done()], [false, true]);
             await mails.put("y");
-            await (async () => void await take(grid.jobs("mails", {leaseMs: 1000})))(); // drops the reference to the job
+            // drops the reference to the job
+            await (async () => void (await take(grid.jobs("mails", {leaseMs: 1000}))))();
             setFlagsFromString("--expose-gc");
-            const collect = runInNewContext("gc") as () => void, next = take(mails);
+            const collect = runInNewContext("gc") as () => void,
+                next = take(mails);
             let isFree = false;
             void next.then(() => (isFree = true));
             await until(() => {
@@ -194,79 +238,106 @@ describe("job queues", () => {
             assert.equal((await next).attempts, 2);
         }));
 
-    test("get jobs back from process.exit(), unless the program has failed", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails", {leaseMs: DAY});
-        const prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}); globalThis.job = await mails.take();";
-        const counts = async (code: string) => {
+    test(
+        "get jobs back from process.exit(), unless the program has failed",
+        shared(async (grid, servers) => {
+            const mails = grid.jobs("mails", {leaseMs: DAY});
+            const prelude =
+                "const mails = grid.jobs('mails', {leaseMs: 86400000}); globalThis.job = await mails.take();";
+            const counts = async (code: string) => {
+                await mails.put("x");
+                await once(spawnClient(servers.config, prelude + code), "close");
+                return mails.counts();
+            };
+            for (const code of [
+                "process.exit()",
+                "void mails.take({waitMs: 60000}); await grid.read(0, 1); process.exit(143)",
+            ]) {
+                assert.deepEqual(await counts(code), {...NONE, waiting: 1}, code);
+                const job = await take(mails);
+                assert.deepEqual([job.attempts, await job.done()], [1, true]);
+            }
+            assert.deepEqual(await counts("void job.done(); process.exit()"), NONE);
+            assert.deepEqual(await counts("job.done().catch(() => {}); await grid.close()"), NONE);
+            assert.deepEqual(await counts("process.exit(1)"), {...NONE, taken: 1});
+        }),
+    );
+
+    test(
+        "count the attempt of a program that has set a failing exit code",
+        shared(async (grid, servers) => {
+            // the job is global, because one that has been garbage collected is not released
+            const mails = grid.jobs("mails");
+            const prelude =
+                "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
+            for (const code of ["", "await grid.close()"]) {
+                await mails.put("poison");
+                await once(spawnClient(servers.config, prelude + code), "close");
+                const job = await take(mails);
+                assert.deepEqual([job.attempts, await job.done()], [2, true], code);
+            }
+        }),
+    );
+
+    test(
+        "do not count an attempt when the signal stops the loop",
+        shared(async (grid) => {
+            const mails = grid.jobs("mails", {pauseMs: DAY}),
+                end = new AbortController();
             await mails.put("x");
-            await once(spawnClient(servers.config, prelude + code), "close");
-            return mails.counts();
-        };
-        for (const code of ["process.exit()", "void mails.take({waitMs: 60000}); await grid.read(0, 1); process.exit(143)"]) {
-            assert.deepEqual(await counts(code), {...NONE, waiting: 1}, code);
-            const job = await take(mails);
-            assert.deepEqual([job.attempts, await job.done()], [1, true]);
-        }
-        assert.deepEqual(await counts("void job.done(); process.exit()"), NONE);
-        assert.deepEqual(await counts("job.done().catch(() => {}); await grid.close()"), NONE);
-        assert.deepEqual(await counts("process.exit(1)"), {...NONE, taken: 1});
-    }));
-
-    test("count the attempt of a program that has set a failing exit code", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails"); // the job is global, because one that has been garbage collected is not released
-        const prelude = "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
-        for (const code of ["", "await grid.close()"]) {
-            await mails.put("poison");
-            await once(spawnClient(servers.config, prelude + code), "close");
-            const job = await take(mails);
-            assert.deepEqual([job.attempts, await job.done()], [2, true], code);
-        }
-    }));
-
-    test("do not count an attempt when the signal stops the loop", shared(async (grid) => {
-        const mails = grid.jobs("mails", {pauseMs: DAY}), end = new AbortController();
-        await mails.put("x");
-        for await (const job of mails.each({signal: end.signal})) {
-            end.abort();
-            assert.equal(job.attempts, 1);
-            break;
-        }
-        assert.equal((await mails.take())?.attempts, 1);
-    }));
+            for await (const job of mails.each({signal: end.signal})) {
+                end.abort();
+                assert.equal(job.attempts, 1);
+                break;
+            }
+            assert.equal((await mails.take())?.attempts, 1);
+        }),
+    );
 
     for (const tls of [false, true]) {
-        test(`leave a job with a worker whose event loop is blocked${tls ? ", with TLS and rights by name" : ""}`,
-            () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB, ...tls ? {users: USERS} : {tls}}, async (grid, servers) => {
-                if (tls)
-                    await servers.actAs("worker");
-                for (const isInFlight of [false, true]) {
-                    await repeatIfStalled("job of a blocked worker", 500, async (scale) => {
-                        if (!await keepsWhileBlocked(grid, servers.config, 1000 * scale, isInFlight))
-                            throw new Late("the lease has expired");
-                    });
-                }
-            }));
+        test(`leave a job with a worker whose event loop is blocked${tls ? ", with TLS and rights by name" : ""}`, () =>
+            TestGrid.withClient(
+                {nodes: 1, segment_size: 64 * MIB, ...(tls ? {users: USERS} : {tls})},
+                async (grid, servers) => {
+                    if (tls) await servers.actAs("worker");
+                    for (const isInFlight of [false, true]) {
+                        await repeatIfStalled("job of a blocked worker", 500, async (scale) => {
+                            if (!(await keepsWhileBlocked(grid, servers.config, 1000 * scale, isInFlight)))
+                                throw new Late("the lease has expired");
+                        });
+                    }
+                },
+            ));
     }
 
-    test("notify a worker that has lost its job", shared(async (grid) => {
-        const errors: unknown[] = [], mails = grid.jobs("mails", {leaseMs: 1000, onError: (error) => errors.push(error)});
-        await mails.put("x");
-        const job = await take(mails);
-        await grid.dropRegion("jobs/mails");
-        await mails.counts();
-        await job.run(() => job.lost.aborted || new Promise((resolve) => job.lost.addEventListener("abort", resolve)));
-        assert.match(String(errors), /another worker may do it again/);
-    }));
+    test(
+        "notify a worker that has lost its job",
+        shared(async (grid) => {
+            const errors: unknown[] = [],
+                mails = grid.jobs("mails", {leaseMs: 1000, onError: (error) => errors.push(error)});
+            await mails.put("x");
+            const job = await take(mails);
+            await grid.dropRegion("jobs/mails");
+            await mails.counts();
+            await job.run(
+                () => job.lost.aborted || new Promise((resolve) => job.lost.addEventListener("abort", resolve)),
+            );
+            assert.match(String(errors), /another worker may do it again/);
+        }),
+    );
 
-    test("grow when full", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
-        const mails = grid.jobs("mails", {size: MIB});
-        for (let i = 0; i < 2000; i += 50)
-            await Promise.all(Array.from({length: 50}, () => mails.put("x".repeat(1000))));
-        assert.deepEqual(await mails.counts(), {...NONE, waiting: 2000});
-        assert.ok((await grid.region("jobs/mails")).info.length > 2000 * 1000); // the exact size depends on random hashes
-    }));
+    test("grow when full", () =>
+        TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
+            const mails = grid.jobs("mails", {size: MIB});
+            for (let i = 0; i < 2000; i += 50)
+                await Promise.all(Array.from({length: 50}, () => mails.put("x".repeat(1000))));
+            assert.deepEqual(await mails.counts(), {...NONE, waiting: 2000});
+            // the exact size depends on random hashes
+            assert.ok((await grid.region("jobs/mails")).info.length > 2000 * 1000);
+        }));
 
-    test("complete every job although workers and servers are killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, runWithCrashes));
+    test("complete every job although workers and servers are killed", () =>
+        TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, runWithCrashes));
 });
 
 const WORKER = `
@@ -278,10 +349,15 @@ const WORKER = `
     }`;
 
 async function runWithCrashes(grid: Grid, servers: TestGrid): Promise<void> {
-    const ROUNDS = 3, JOBS = 100, seen = grid.dict("seen"), done: string[] = [];
-    const work = grid.jobs("work", {attempts: 10000}); // leases often expire on a slow machine, which must not fail a job
+    const ROUNDS = 3,
+        JOBS = 100,
+        seen = grid.dict("seen"),
+        done: string[] = [];
+    // leases often expire on a slow machine, which must not fail a job
+    const work = grid.jobs("work", {attempts: 10000});
     const startWorker = () => {
-        const worker = spawnClient(servers.config, WORKER), lines = createInterface({input: worker.stdout!}).on("line", (line) => done.push(line));
+        const worker = spawnClient(servers.config, WORKER),
+            lines = createInterface({input: worker.stdout!}).on("line", (line) => done.push(line));
         const closed = new Promise((resolve) => lines.once("close", resolve));
         return () => {
             worker.kill("SIGKILL");
@@ -293,9 +369,8 @@ async function runWithCrashes(grid: Grid, servers: TestGrid): Promise<void> {
     try {
         for (let i = 0; i < ROUNDS * JOBS; i++) {
             await work.put(i);
-            if (i % JOBS !== JOBS / 2)
-                continue;
-            await until(async () => await seen.count() > i / 2);
+            if (i % JOBS !== JOBS / 2) continue;
+            await until(async () => (await seen.count()) > i / 2);
             await workers.shift()!();
             workers.push(startWorker());
             await servers.do("kill", 0);
@@ -303,8 +378,7 @@ async function runWithCrashes(grid: Grid, servers: TestGrid): Promise<void> {
         }
         await until(async () => Object.values(await work.counts()).every((count) => count === 0));
     } finally {
-        for (const kill of workers)
-            await kill();
+        for (const kill of workers) await kill();
     }
     assert.equal(await seen.count(), ROUNDS * JOBS);
     assert.equal(new Set(done).size, done.length);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tests users with rights by name, and the requests with which a client asks the directory's node to create, grow and drop regions.
+// Tests users with rights by name, and the requests with which a client asks the directory's node to create, grow and
+// drop regions.
 import assert from "node:assert/strict";
 import {once} from "node:events";
 import {test} from "node:test";
@@ -9,7 +10,11 @@ import {Directory, encodeEntry, State} from "../src/regions/directory.js";
 import {failure, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20;
-const USERS = {shop: `names = "shop:*"  quota = "12MiB"  max_names = 20`, small: `names = "small:*"  quota = "3MiB"`, viewer: `read_names = "shop:*"`};
+const USERS = {
+    shop: `names = "shop:*"  quota = "12MiB"  max_names = 20`,
+    small: `names = "small:*"  quota = "3MiB"`,
+    viewer: `read_names = "shop:*"`,
+};
 
 async function assertFails(call: Promise<unknown>, status: StatusName, text = /./): Promise<void> {
     const error = await failure(call);
@@ -19,7 +24,12 @@ async function assertFails(call: Promise<unknown>, status: StatusName, text = /.
 
 /** Passes the client's requests to the directory's node through a function. */
 function intercept(grid: Grid, handle: (kind: string, send: () => Promise<unknown>) => Promise<unknown>): void {
-    const ask = grid["ask"].bind(grid) as (node: number, op: unknown, kind: string, ...rest: unknown[]) => Promise<unknown>;
+    const ask = grid["ask"].bind(grid) as (
+        node: number,
+        op: unknown,
+        kind: string,
+        ...rest: unknown[]
+    ) => Promise<unknown>;
     const intercepted: typeof ask = (node, op, kind, ...rest) => {
         const send = () => ask(node, op, kind, ...rest);
         return /Region$|^checkName$/.test(kind) ? handle(kind, send) : send();
@@ -28,9 +38,15 @@ function intercept(grid: Grid, handle: (kind: string, send: () => Promise<unknow
 }
 
 async function checkHiddenNames(admin: Grid, shop: Grid): Promise<void> {
-    for (let round = 0; round < 2; round++) { // first the grid has no directory
+    for (let round = 0; round < 2; round++) {
+        // first the grid has no directory
         await assertFails(shop.region("shop:none"), "NOT_FOUND");
-        for (const call of [() => shop.region("payroll"), () => shop.growRegion("payroll", 8192), () => shop.dropRegion("payroll"), () => shop.lock("payroll")])
+        for (const call of [
+            () => shop.region("payroll"),
+            () => shop.growRegion("payroll", 8192),
+            () => shop.dropRegion("payroll"),
+            () => shop.lock("payroll"),
+        ])
             await assertFails(call(), "PERMISSION_DENIED", /names/);
         assert.deepEqual(await shop.regions(), []);
         await admin.createRegion("payroll", {length: 64, orOpen: true});
@@ -43,16 +59,25 @@ async function checkRefusedDictionaries(admin: Grid, shop: Grid, viewer: Grid): 
     await assertFails(viewer.dict("shop:wide").get("k"), "PERMISSION_DENIED", /must create it first/);
     await assertFails(viewer.dict("prices").get("k"), "PERMISSION_DENIED", /in names \(or in read_names/);
     await admin.createRegion("filler", {length: 16 * MIB, node: 0});
-    await assertFails(admin.dict("wide", {nodes: 2, size: 40 * MIB}).get("k"), "RESOURCE_EXHAUSTED", /is incomplete.*dict\/wide/);
+    await assertFails(
+        admin.dict("wide", {nodes: 2, size: 40 * MIB}).get("k"),
+        "RESOURCE_EXHAUSTED",
+        /is incomplete.*dict\/wide/,
+    );
     await admin.dropRegion("dict/wide");
     await admin.dropRegion("filler");
 }
 
 async function checkRegions(shop: Grid, viewer: Grid): Promise<void> {
-    const spec = {type: "<u8", shape: [4], orOpen: true}, prices = await shop.createRegion("shop.-prices", spec);
-    await shop.transaction().fence(prices).write(prices.address(), Buffer.from([7])).commitOrThrow();
+    const spec = {type: "<u8", shape: [4], orOpen: true},
+        prices = await shop.createRegion("shop.-prices", spec);
+    await shop
+        .transaction()
+        .fence(prices)
+        .write(prices.address(), Buffer.from([7]))
+        .commitOrThrow();
     const seen = await viewer.createRegion("shop:prices", spec);
-    assert.deepEqual([prices.info.name, ...await seen.read(0, 1)], ["shop:prices", 7]);
+    assert.deepEqual([prices.info.name, ...(await seen.read(0, 1))], ["shop:prices", 7]);
     await assertFails(seen.write(0, Buffer.alloc(1)), "PERMISSION_DENIED");
     await assertFails(viewer.dropRegion("shop:prices"), "PERMISSION_DENIED", /names/);
     await assertFails(shop.createRegion("shop:prices", {length: 1}), "ALREADY_EXISTS");
@@ -65,7 +90,8 @@ async function checkRegions(shop: Grid, viewer: Grid): Promise<void> {
 }
 
 async function checkStructures(shop: Grid, viewer: Grid): Promise<void> {
-    const lock = await shop.lock("shop:leader"), pages = new KeyvMcomp(shop.cache("shop:pages"));
+    const lock = await shop.lock("shop:leader"),
+        pages = new KeyvMcomp(shop.cache("shop:pages"));
     await shop.dict("shop:cart", {nodes: 2}).set("apples", 3);
     assert.equal(await viewer.dict("shop.-cart").get("apples"), 3);
     await assertFails(viewer.dict("shop:cart").set("apples", 4), "PERMISSION_DENIED");
@@ -76,13 +102,16 @@ async function checkStructures(shop: Grid, viewer: Grid): Promise<void> {
     assert.equal(await pages.get("home"), "<p>");
     await assertFails(new KeyvMcomp(shop.cache("pages")).get("home"), "PERMISSION_DENIED", /names/);
     await shop.dropRegion("dict/shop:cart");
-    assert.deepEqual((await viewer.regions()).map(({name}) => name).sort(), ["dict/shop:pages", "log/shop:events", "shop:leader"]);
+    assert.deepEqual((await viewer.regions()).map(({name}) => name).sort(), [
+        "dict/shop:pages",
+        "log/shop:events",
+        "shop:leader",
+    ]);
 }
 
 async function checkQuota(small: Grid): Promise<void> {
     const fill = async () => {
-        for (let i = 0; i < 40; i++)
-            await small.dict("small:d").set(`${i}`, Buffer.alloc(200000));
+        for (let i = 0; i < 40; i++) await small.dict("small:d").set(`${i}`, Buffer.alloc(200000));
     };
     await assertFails(small.createRegion("small:big", {length: 4 * MIB}), "RESOURCE_EXHAUSTED", /quota/);
     await assertFails(fill(), "RESOURCE_EXHAUSTED", /quota/);
@@ -110,30 +139,46 @@ async function checkFallback(admin: Grid): Promise<void> {
     assert.equal(refused.size, 4);
 }
 
-test("rights by name", (t) => TestGrid.withClient({nodes: 2, segment_size: 32 * MIB, users: USERS}, async (admin, servers) => {
-    const shop = await servers.openAs("shop"), small = await servers.openAs("small"), viewer = await servers.openAs("viewer");
-    try {
-        await t.test("a hidden name is not reported as missing", () => checkHiddenNames(admin, shop));
-        await t.test("refused dictionaries", () => checkRefusedDictionaries(admin, shop, viewer));
-        await t.test("regions", () => checkRegions(shop, viewer));
-        await t.test("structures", () => checkStructures(shop, viewer));
-        await t.test("a quota error is not retried", () => checkQuota(small));
-        await t.test("requests can be repeated", () => checkRepeats(shop));
-        await t.test("the client takes over from an older server", () => checkFallback(admin));
-    } finally {
-        await Promise.all([shop, small, viewer].map((grid) => grid.close()));
-    }
-}));
+test("rights by name", (t) =>
+    TestGrid.withClient({nodes: 2, segment_size: 32 * MIB, users: USERS}, async (admin, servers) => {
+        const shop = await servers.openAs("shop"),
+            small = await servers.openAs("small"),
+            viewer = await servers.openAs("viewer");
+        try {
+            await t.test("a hidden name is not reported as missing", () => checkHiddenNames(admin, shop));
+            await t.test("refused dictionaries", () => checkRefusedDictionaries(admin, shop, viewer));
+            await t.test("regions", () => checkRegions(shop, viewer));
+            await t.test("structures", () => checkStructures(shop, viewer));
+            await t.test("a quota error is not retried", () => checkQuota(small));
+            await t.test("requests can be repeated", () => checkRepeats(shop));
+            await t.test("the client takes over from an older server", () => checkFallback(admin));
+        } finally {
+            await Promise.all([shop, small, viewer].map((grid) => grid.close()));
+        }
+    }));
 
-test("a region in a user's range causes a warning", () => TestGrid.withClient({segment_size: 32 * MIB, users: {ana: `write = "0..31MiB"`}}, async (admin) => {
-    const warned = once(process, "warning");
-    await admin.createRegion("payroll", {length: 2 * MIB});
-    assert.match(String((await warned)[0]), /mcomp: .*payroll/);
-}));
+test("a region in a user's range causes a warning", () =>
+    TestGrid.withClient({segment_size: 32 * MIB, users: {ana: `write = "0..31MiB"`}}, async (admin) => {
+        const warned = once(process, "warning");
+        await admin.createRegion("payroll", {length: 2 * MIB});
+        assert.match(String((await warned)[0]), /mcomp: .*payroll/);
+    }));
 
 test("an entry keeps the flag SUSPECT", () => {
-    const data = encodeEntry({slot: 0, state: State.IN_USE, id: 1n, name: "shop:cart", address: 0n, length: 64n, type: "", shape: [], alignment: 64n,
-        createdNs: 1n, inPlace: false, oneNode: false});
+    const data = encodeEntry({
+        slot: 0,
+        state: State.IN_USE,
+        id: 1n,
+        name: "shop:cart",
+        address: 0n,
+        length: 64n,
+        type: "",
+        shape: [],
+        alignment: 64n,
+        createdNs: 1n,
+        inPlace: false,
+        oneNode: false,
+    });
     data[12] = 4 | 16;
     const entry = Directory.create(1n << 20n, 1n << 20n).decodeEntry(0, data)!;
     assert.ok(entry.isSuspect);

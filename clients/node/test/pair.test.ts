@@ -8,14 +8,30 @@ import {Late, repeatIfStalled} from "./stalls.js";
 
 type Command = (string | number)[];
 interface Step {
-    open?: true; connect?: number; host?: Command; ok?: number; call?: "add" | "read" | "write"; before?: string; meanwhile?: Command[];
-    timeout_ms?: number; error?: string[]; unknown?: boolean; contains?: string[]; late?: string[];
+    open?: true;
+    connect?: number;
+    host?: Command;
+    ok?: number;
+    call?: "add" | "read" | "write";
+    before?: string;
+    meanwhile?: Command[];
+    timeout_ms?: number;
+    error?: string[];
+    unknown?: boolean;
+    contains?: string[];
+    late?: string[];
 }
-interface HostSetup { config: string; addresses: string[]; cases: {name: string; margin_ms: number; steps: Step[]}[] }
+interface HostSetup {
+    config: string;
+    addresses: string[];
+    cases: {name: string; margin_ms: number; steps: Step[]}[];
+}
 
 const CALLS = {
     add: async (grid: Grid, timeoutMs: number) => `${await grid.fetchAdd(0, 1, {timeoutMs})}`,
-    read: async (grid: Grid, timeoutMs: number) => { await grid.read(64, 1, {timeoutMs}); },
+    read: async (grid: Grid, timeoutMs: number) => {
+        await grid.read(64, 1, {timeoutMs});
+    },
     write: (grid: Grid, timeoutMs: number) => grid.write(64, Buffer.from("x"), {timeoutMs}),
 };
 
@@ -23,21 +39,26 @@ describe("pairs", () => {
     let host: Program, setup: HostSetup;
     const runCommand = async (command: Command): Promise<unknown> => {
         host.say(JSON.stringify(command));
-        const {ok, error} = await host.hear() as {ok: unknown; error?: string};
+        const {ok, error} = (await host.hear()) as {ok: unknown; error?: string};
         assert.equal(error, undefined, JSON.stringify(command));
         return ok;
     };
     before(async () => {
         host = new Program("test/clients/pair_host.py");
-        setup = await host.hear() as HostSetup;
+        setup = (await host.hear()) as HostSetup;
     });
     after(() => host.end());
 
-    async function call(grid: Grid, {call, before: value, meanwhile = [], error: statuses, unknown = false, contains = [], ...step}: Step): Promise<void> {
+    async function call(
+        grid: Grid,
+        {call, before: value, meanwhile = [], error: statuses, unknown = false, contains = [], ...step}: Step,
+    ): Promise<void> {
         const {timeout_ms: timeoutMs = PATIENCE} = step;
-        const outcome = CALLS[call!](grid, timeoutMs).then((found) => ({found, error: undefined}), (error: unknown) => ({found: undefined, error}));
-        for (const command of meanwhile)
-            await runCommand(command);
+        const outcome = CALLS[call!](grid, timeoutMs).then(
+            (found) => ({found, error: undefined}),
+            (error: unknown) => ({found: undefined, error}),
+        );
+        for (const command of meanwhile) await runCommand(command);
         const {found, error} = await outcome;
         if (!statuses) {
             assert.ifError(error);
@@ -45,15 +66,16 @@ describe("pairs", () => {
             return;
         }
         assert.ok(error === undefined || error instanceof McompError, String(error));
-        if (error)
-            assert.equal(error.isOutcomeUnknown, unknown, error.message);
+        if (error) assert.equal(error.isOutcomeUnknown, unknown, error.message);
         const {status, message} = error ?? {status: "OK", message: ""};
         if (!statuses.includes(status) || !contains.every((word) => message.includes(word)))
-            throw new (step.late?.includes(status) ? Late : Error)(`${status}: ${message}; expected ${String([...statuses, ...contains])}`);
+            throw new (step.late?.includes(status) ? Late : Error)(
+                `${status}: ${message}; expected ${String([...statuses, ...contains])}`,
+            );
     }
 
     async function runHostStep(step: Step): Promise<void> {
-        const found = await runCommand(step.host!) as number;
+        const found = (await runCommand(step.host!)) as number;
         if (step.ok !== undefined && found !== step.ok)
             throw new (found > step.ok ? Late : Error)(`${JSON.stringify(step)}: found ${found}`);
     }
@@ -63,14 +85,11 @@ describe("pairs", () => {
         await runCommand(["reset"]);
         try {
             for (const step of steps) {
-                if (step.open)
-                    grid = await Grid.open({config: setup.config});
+                if (step.open) grid = await Grid.open({config: setup.config});
                 else if (step.connect !== undefined)
                     grid = await Grid.connect(setup.addresses[step.connect]!, {timeoutMs: PATIENCE});
-                else if (step.host)
-                    await runHostStep(step);
-                else
-                    await call(grid!, step);
+                else if (step.host) await runHostStep(step);
+                else await call(grid!, step);
             }
         } finally {
             await grid?.close();

@@ -14,7 +14,8 @@ test("a configuration file's directory is found on each platform", () => {
 });
 
 test("the temporary directory for snapshots suits the platform", () => {
-    const given = process.env["TMPDIR"], system = process.platform;
+    const given = process.env["TMPDIR"],
+        system = process.platform;
     delete process.env["TMPDIR"];
     try {
         assert.equal(largeTempDirectory(), "/var/tmp");
@@ -22,7 +23,6 @@ test("the temporary directory for snapshots suits the platform", () => {
         assert.equal(largeTempDirectory(), tmpdir());
     } finally {
         Object.defineProperty(process, "platform", {value: system});
-        if (given !== undefined)
-            process.env["TMPDIR"] = given;
+        if (given !== undefined) process.env["TMPDIR"] = given;
     }
 });

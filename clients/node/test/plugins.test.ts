@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tests the stores for Keyv and express-session as users install them, with the real frameworks, Keyv's test suite, and the programs of the manual.
+// Tests the stores for Keyv and express-session as users install them, with the real frameworks, Keyv's test suite, and
+// the programs of the manual.
 import assert from "node:assert/strict";
 import {spawn} from "node:child_process";
 import {once} from "node:events";
@@ -15,10 +16,19 @@ import {PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
 import {examples, HERE, NPM, PACKED, Project} from "./project.js";
 import {Late, repeatIfStalled} from "./stalls.js";
 
-const MIB = 1 << 20, HOUR = 3600000;
-const FRAMEWORKS = ["keyv@5.6.0", "express@5.1.0", "express-session@1.18.2", "@types/express-session@1.18.2", "@types/node@18.19.130"];
-// The suite declares vitest and sqlite3 as dependencies, which it does not load. So it is unpacked next to those that it does load.
-const SUITE = "@keyv/test-suite@2.1.1", SUITE_NEEDS = ["timekeeper@2.3.1", "json-bigint@1.0.0", "bignumber.js@9.3.1"];
+const MIB = 1 << 20,
+    HOUR = 3600000;
+const FRAMEWORKS = [
+    "keyv@5.6.0",
+    "express@5.1.0",
+    "express-session@1.18.2",
+    "@types/express-session@1.18.2",
+    "@types/node@18.19.130",
+];
+// The suite declares vitest and sqlite3 as dependencies, which it does not load. So it is unpacked next to those that
+// it does load.
+const SUITE = "@keyv/test-suite@2.1.1",
+    SUITE_NEEDS = ["timekeeper@2.3.1", "json-bigint@1.0.0", "bignumber.js@9.3.1"];
 const SUITE_TTL_MS = 1000; // some of its tests expect an entry with this time to live to be still there
 
 interface Keyv {
@@ -33,24 +43,34 @@ type Hook = () => Promise<void>;
 type Body = (context: {expect: unknown}) => unknown;
 type Suite = (runner: object, keyv: unknown, store: () => KeyvMcomp) => void;
 
-const user = new Project(), load = createRequire(join(user.folder, "package.json"));
+const user = new Project(),
+    load = createRequire(join(user.folder, "package.json"));
 const loadKeyv = () => (load("keyv") as {Keyv: new (options: object) => Keyv}).Keyv;
-const newKeyvStore = (dictionary: Dictionary) => new (load("mcomp/keyv") as {KeyvMcomp: typeof KeyvMcomp}).KeyvMcomp(dictionary);
+const newKeyvStore = (dictionary: Dictionary) =>
+    new (load("mcomp/keyv") as {KeyvMcomp: typeof KeyvMcomp}).KeyvMcomp(dictionary);
 
 /** Returns the programs of a page of the manual, changed to use this grid patiently. */
 function programs(page: string, config: string): string[] {
     const options = JSON.stringify({config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
-    return examples(join(SOURCE, "docs", "use", page)).map((program) => program.replace("Grid.open()", `Grid.open(${options})`));
+    return examples(join(SOURCE, "docs", "use", page)).map((program) =>
+        program.replace("Grid.open()", `Grid.open(${options})`),
+    );
 }
 
 /** Runs the body of a vitest test, with the few matchers that Keyv's suite uses. */
 async function runBody(body: Body): Promise<void> {
-    let made = 0, expected: number | undefined;
+    let made = 0,
+        expected: number | undefined;
     const expect = (actual: unknown) => {
         made++;
-        return {toBe: (value: unknown) => assert.equal(actual, value), toEqual: (value: unknown) => assert.deepEqual(actual, value),
-            toBeTruthy: () => assert.ok(actual), toBeFalsy: () => assert.ok(!actual), toBeUndefined: () => assert.equal(actual, undefined),
-            toBeNull: () => assert.equal(actual, null)};
+        return {
+            toBe: (value: unknown) => assert.equal(actual, value),
+            toEqual: (value: unknown) => assert.deepEqual(actual, value),
+            toBeTruthy: () => assert.ok(actual),
+            toBeFalsy: () => assert.ok(!actual),
+            toBeUndefined: () => assert.equal(actual, undefined),
+            toBeNull: () => assert.equal(actual, null),
+        };
     };
     await body({expect: Object.assign(expect, {assertions: (count: number) => (expected = count)})});
     assert.ok(expected === undefined ? made > 0 : made === expected, `it made ${made} assertions`);
@@ -58,8 +78,15 @@ async function runBody(body: Body): Promise<void> {
 
 /** Starts the site of the manual on a free port. Returns its URL, and a function that kills it. */
 async function startSite(): Promise<{url: string; kill: () => Promise<unknown>}> {
-    const child = spawn(process.execPath, ["site.mjs"], {cwd: user.folder, env: {...process.env, SESSION_SECRET: "s"}, stdio: ["ignore", "pipe", "inherit"]});
-    const exit = once(child, "exit"), {value: port} = await createInterface({input: child.stdout})[Symbol.asyncIterator]().next() as {value?: string};
+    const child = spawn(process.execPath, ["site.mjs"], {
+        cwd: user.folder,
+        env: {...process.env, SESSION_SECRET: "s"},
+        stdio: ["ignore", "pipe", "inherit"],
+    });
+    const exit = once(child, "exit"),
+        {value: port} = (await createInterface({input: child.stdout})[Symbol.asyncIterator]().next()) as {
+            value?: string;
+        };
     assert.ok(port, "the site did not start");
     return {url: `http://127.0.0.1:${port}`, kill: () => (child.kill("SIGKILL"), exit)};
 }
@@ -75,103 +102,154 @@ describe("plug-ins", () => {
     });
     after(() => user.remove());
 
-    test("the Keyv store passes @keyv/test-suite", shared(async (grid) => {
-        const suite = load("./package/dist/index.cjs") as Record<string, Suite>, setups: Hook[] = [], cleanups: Hook[] = [], cases: [string, Body][] = [];
-        const runner = {beforeEach: (hook: Hook) => setups.push(hook), afterEach: (hook: Hook) => cleanups.push(hook),
-            it: (name: string, body: Body) => cases.push([name, body])};
-        let dictionary: Dictionary;
-        for (const part of ["default", "keyvIteratorTests"])
-            suite[part]!(runner, loadKeyv(), () => newKeyvStore(dictionary));
-        assert.equal(cases.length, 42);
-        for (const [number, [name, body]] of cases.entries()) {
-            dictionary = grid.dict(`keyv-${number}`, {size: MIB}); // some tests leave calls in flight, which must not reach the next one
-            const usesTtl = /ttl|expir/i.test(name + String(body));
-            await repeatIfStalled(`Keyv ${name}`, usesTtl ? SUITE_TTL_MS : 0, async () => {
-                for (const hook of setups)
-                    await hook();
-                const startedAt = performance.now();
-                try {
-                    await runBody(body);
-                } catch (cause) {
-                    if (performance.now() - startedAt < SUITE_TTL_MS - 1)
-                        throw new Error(name, {cause});
-                    throw new Late(`${name}: ${String(cause)}`, {cause});
-                }
-                for (const hook of cleanups)
-                    await hook();
+    test(
+        "the Keyv store passes @keyv/test-suite",
+        shared(async (grid) => {
+            const suite = load("./package/dist/index.cjs") as Record<string, Suite>,
+                setups: Hook[] = [],
+                cleanups: Hook[] = [],
+                cases: [string, Body][] = [];
+            const runner = {
+                beforeEach: (hook: Hook) => setups.push(hook),
+                afterEach: (hook: Hook) => cleanups.push(hook),
+                it: (name: string, body: Body) => cases.push([name, body]),
+            };
+            let dictionary: Dictionary;
+            for (const part of ["default", "keyvIteratorTests"])
+                suite[part]!(runner, loadKeyv(), () => newKeyvStore(dictionary));
+            assert.equal(cases.length, 42);
+            for (const [number, [name, body]] of cases.entries()) {
+                // some tests leave calls in flight, which must not reach the next one
+                dictionary = grid.dict(`keyv-${number}`, {size: MIB});
+                const usesTtl = /ttl|expir/i.test(name + String(body));
+                await repeatIfStalled(`Keyv ${name}`, usesTtl ? SUITE_TTL_MS : 0, async () => {
+                    for (const hook of setups) await hook();
+                    const startedAt = performance.now();
+                    try {
+                        await runBody(body);
+                    } catch (cause) {
+                        if (performance.now() - startedAt < SUITE_TTL_MS - 1) throw new Error(name, {cause});
+                        throw new Late(`${name}: ${String(cause)}`, {cause});
+                    }
+                    for (const hook of cleanups) await hook();
+                });
+            }
+        }),
+    );
+
+    test(
+        "the Keyv store expires entries in the node, and keeps namespaces apart",
+        shared(async (grid) => {
+            const pages = grid.dict("pages"),
+                open = (options: object) =>
+                    new (loadKeyv())({store: newKeyvStore(pages), throwOnErrors: true, ...options});
+            const shop = open({namespace: "shop", useKeyPrefix: false}),
+                others = ["shop:eu", "shop::x", "shop:", "shop%3A"].map((namespace) => open({namespace}));
+            assert.deepEqual(
+                await shop.setMany([
+                    {key: "a", value: 1, ttl: HOUR},
+                    {key: "b", value: 2},
+                    {key: "b", value: 3, ttl: HOUR},
+                ]),
+                [true, true, true],
+            );
+            await shop.set("over", 4, -1);
+            await until(async () => (await pages.count()) === 2);
+            assert.deepEqual(
+                [await shop.get(["b", "c", "a"]), await shop.hasMany(["b", "c"])],
+                [
+                    [3, undefined, 1],
+                    [true, false],
+                ],
+            );
+            assert.equal(Math.ceil((await pages.ttlMs("shop::b"))! / HOUR), 1);
+            await Promise.all(others.map((other, i) => other.set("a", i, Number.MAX_SAFE_INTEGER)));
+            await shop.setMany(Array.from({length: 2500}, (_, i) => ({key: `key ${i}`, value: i})));
+            await shop.clear();
+            assert.deepEqual(
+                [await pages.count(), await Promise.all(others.map((other) => other.get("a")))],
+                [4, [0, 1, 2, 3]],
+            );
+            await open({namespace: undefined}).clear();
+            assert.equal(await pages.count(), 0);
+        }),
+    );
+
+    test(
+        "the Keyv programs of the manual run",
+        shared(async (_, {config}) => {
+            const [module, common] = programs("keyv.md", config).map((program) =>
+                program.replace("60000", String(HOUR)),
+            );
+            user.write({"keyv.mjs": module!, "keyv.cjs": common!});
+            assert.deepEqual(
+                ["keyv.mjs", "keyv.cjs"].map((name) => user.run(process.execPath, name)),
+                ["<p>hello</p>\n", "<p>hello</p>\n"],
+            );
+        }),
+    );
+
+    test(
+        "an Express site keeps its sessions through restarts of the server and of itself",
+        shared(async (grid, servers) => {
+            const listen = 'const server = app.listen(0, "127.0.0.1", () => console.log(server.address().port));';
+            user.write({
+                "site.mjs": programs("express-session.md", servers.config)[0]!.replace("app.listen(3000);", listen),
             });
-        }
-    }));
+            let site = await startSite(),
+                cookie = "";
+            const visit = async (path = "/", method = "GET") => {
+                const response = await fetch(site.url + path, {method, headers: {cookie, connection: "close"}});
+                cookie = response.headers.get("set-cookie")?.split(";")[0] ?? cookie;
+                return await response.text();
+            };
+            try {
+                assert.deepEqual([await visit(), await visit()], ["visit 1\n", "visit 2\n"]);
+                await servers.do("kill", 0);
+                const duringOutage = visit();
+                await servers.do("start", 0);
+                assert.equal(await duringOutage, "visit 3\n");
+                await site.kill();
+                site = await startSite();
+                assert.equal(await visit(), "visit 4\n");
+                await visit("/logout", "POST");
+                assert.deepEqual([await grid.dict("sessions").count(), await visit()], [0, "visit 1\n"]);
+            } finally {
+                await site.kill();
+            }
+        }),
+    );
 
-    test("the Keyv store expires entries in the node, and keeps namespaces apart", shared(async (grid) => {
-        const pages = grid.dict("pages"), open = (options: object) => new (loadKeyv())({store: newKeyvStore(pages), throwOnErrors: true, ...options});
-        const shop = open({namespace: "shop", useKeyPrefix: false}), others = ["shop:eu", "shop::x", "shop:", "shop%3A"].map((namespace) => open({namespace}));
-        assert.deepEqual(await shop.setMany([{key: "a", value: 1, ttl: HOUR}, {key: "b", value: 2}, {key: "b", value: 3, ttl: HOUR}]), [true, true, true]);
-        await shop.set("over", 4, -1);
-        await until(async () => await pages.count() === 2);
-        assert.deepEqual([await shop.get(["b", "c", "a"]), await shop.hasMany(["b", "c"])], [[3, undefined, 1], [true, false]]);
-        assert.equal(Math.ceil((await pages.ttlMs("shop::b"))! / HOUR), 1);
-        await Promise.all(others.map((other, i) => other.set("a", i, Number.MAX_SAFE_INTEGER)));
-        await shop.setMany(Array.from({length: 2500}, (_, i) => ({key: `key ${i}`, value: i})));
-        await shop.clear();
-        assert.deepEqual([await pages.count(), await Promise.all(others.map((other) => other.get("a")))], [4, [0, 1, 2, 3]]);
-        await open({namespace: undefined}).clear();
-        assert.equal(await pages.count(), 0);
-    }));
-
-    test("the Keyv programs of the manual run", shared(async (_, {config}) => {
-        const [module, common] = programs("keyv.md", config).map((program) => program.replace("60000", String(HOUR)));
-        user.write({"keyv.mjs": module!, "keyv.cjs": common!});
-        assert.deepEqual(["keyv.mjs", "keyv.cjs"].map((name) => user.run(process.execPath, name)), ["<p>hello</p>\n", "<p>hello</p>\n"]);
-    }));
-
-    test("an Express site keeps its sessions through restarts of the server and of itself", shared(async (grid, servers) => {
-        const listen = 'const server = app.listen(0, "127.0.0.1", () => console.log(server.address().port));';
-        user.write({"site.mjs": programs("express-session.md", servers.config)[0]!.replace("app.listen(3000);", listen)});
-        let site = await startSite(), cookie = "";
-        const visit = async (path = "/", method = "GET") => {
-            const response = await fetch(site.url + path, {method, headers: {cookie, connection: "close"}});
-            cookie = response.headers.get("set-cookie")?.split(";")[0] ?? cookie;
-            return await response.text();
-        };
-        try {
-            assert.deepEqual([await visit(), await visit()], ["visit 1\n", "visit 2\n"]);
-            await servers.do("kill", 0);
-            const duringOutage = visit();
-            await servers.do("start", 0);
-            assert.equal(await duringOutage, "visit 3\n");
-            await site.kill();
-            site = await startSite();
-            assert.equal(await visit(), "visit 4\n");
-            await visit("/logout", "POST");
-            assert.deepEqual([await grid.dict("sessions").count(), await visit()], [0, "visit 1\n"]);
-        } finally {
-            await site.kill();
-        }
-    }));
-
-    test("the session store follows the cookie's expiry, and reports errors", shared(async (grid) => {
-        const {McompStore: Store} = load("mcomp/express-session") as {McompStore: typeof McompStore};
-        const sessions = grid.dict("sessions"), store = new Store(Promise.resolve(sessions), {expireMs: 5 * HOUR});
-        const call = (method: keyof McompStore, ...parameters: unknown[]) =>
-            promisify(store[method] as (...all: unknown[]) => void).call(store, ...parameters as []);
-        const lasting = (hours: number) => ({cookie: {expires: new Date(Date.now() + hours * HOUR)}});
-        const hoursLeft = async (id: string) => Math.ceil((await sessions.ttlMs(id) ?? 0) / HOUR), plain = {cookie: {}, name: "\ud800"};
-        await call("set", "a", lasting(1));
-        await call("set", "b", plain);
-        assert.deepEqual([await hoursLeft("a"), await hoursLeft("b")], [1, 5]);
-        for (const id of ["b", "destroyed"])
-            await call("touch", id, lasting(3));
-        await call("set", "a", lasting(-1));
-        assert.deepEqual([await hoursLeft("b"), await call("get", "a"), await call("all"), await call("length")], [3, null, {b: plain}, 1]);
-        await call("clear");
-        assert.equal(await call("length"), 0);
-        await grid.close();
-        await assert.rejects(call("get", "b"), {status: "CANCELLED"});
-    }));
+    test(
+        "the session store follows the cookie's expiry, and reports errors",
+        shared(async (grid) => {
+            const {McompStore: Store} = load("mcomp/express-session") as {McompStore: typeof McompStore};
+            const sessions = grid.dict("sessions"),
+                store = new Store(Promise.resolve(sessions), {expireMs: 5 * HOUR});
+            const call = (method: keyof McompStore, ...parameters: unknown[]) =>
+                promisify(store[method] as (...all: unknown[]) => void).call(store, ...(parameters as []));
+            const lasting = (hours: number) => ({cookie: {expires: new Date(Date.now() + hours * HOUR)}});
+            const hoursLeft = async (id: string) => Math.ceil(((await sessions.ttlMs(id)) ?? 0) / HOUR),
+                plain = {cookie: {}, name: "\ud800"};
+            await call("set", "a", lasting(1));
+            await call("set", "b", plain);
+            assert.deepEqual([await hoursLeft("a"), await hoursLeft("b")], [1, 5]);
+            for (const id of ["b", "destroyed"]) await call("touch", id, lasting(3));
+            await call("set", "a", lasting(-1));
+            assert.deepEqual(
+                [await hoursLeft("b"), await call("get", "a"), await call("all"), await call("length")],
+                [3, null, {b: plain}, 1],
+            );
+            await call("clear");
+            assert.equal(await call("length"), 0);
+            await grid.close();
+            await assert.rejects(call("get", "b"), {status: "CANCELLED"});
+        }),
+    );
 
     test("have types that the frameworks accept", () => {
-        user.write({"types.ts": `import session = require("express-session");
+        user.write({
+            "types.ts": `import session = require("express-session");
             import {Keyv, type KeyvStoreAdapter} from "keyv";
             import type {Grid} from "mcomp";
             import {McompStore} from "mcomp/express-session";
@@ -179,8 +257,20 @@ describe("plug-ins", () => {
             declare const grid: Grid;
             const store: KeyvStoreAdapter = new KeyvMcomp(grid.cache("pages"));
             new Keyv({store});
-            session({secret: "s", store: new McompStore(grid.dict<string>("sessions"))});\n`});
-        user.run(join(HERE, "node_modules", ".bin", "tsc"), "--noEmit", "--strict", "--skipLibCheck", "--target", "ES2022", "--lib", "ES2022",
-            "--module", "node16", "types.ts");
+            session({secret: "s", store: new McompStore(grid.dict<string>("sessions"))});\n`,
+        });
+        user.run(
+            join(HERE, "node_modules", ".bin", "tsc"),
+            "--noEmit",
+            "--strict",
+            "--skipLibCheck",
+            "--target",
+            "ES2022",
+            "--lib",
+            "ES2022",
+            "--module",
+            "node16",
+            "types.ts",
+        );
     });
 });

@@ -50,8 +50,7 @@ export class Project {
     }
 
     write(files: Record<string, string>): void {
-        for (const [name, text] of Object.entries(files))
-            writeFileSync(join(this.folder, name), text);
+        for (const [name, text] of Object.entries(files)) writeFileSync(join(this.folder, name), text);
     }
 
     /** Runs programs from PROGRAMS, or bundles of them, on a grid. */
@@ -74,6 +73,9 @@ export class Project {
 
     /** Puts the package's tarball into the project. */
     pack(): void {
-        execFileSync("npm", ["pack", "--ignore-scripts", "--pack-destination", this.folder], {cwd: HERE, stdio: "ignore"});
+        execFileSync("npm", ["pack", "--ignore-scripts", "--pack-destination", this.folder], {
+            cwd: HERE,
+            stdio: "ignore",
+        });
     }
 }

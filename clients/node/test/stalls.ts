@@ -10,20 +10,17 @@ type Attempt = (scale: number) => Promise<void>;
 
 /** Runs the attempt, and repeats it if it throws Late during a stall. A margin of 0 allows no repeat. */
 export async function repeatIfStalled(name: string, marginMs: number, attempt: Attempt): Promise<void> {
-    if (marginMs === 0)
-        return attempt(1);
+    if (marginMs === 0) return attempt(1);
     const host = new Program("test/clients/stall_host.py", `node ${name}`, String(marginMs));
     try {
         for (let reason = ""; ; host.say(JSON.stringify(reason))) {
-            const {scale, error} = await host.hear() as {scale: number; error?: string};
+            const {scale, error} = (await host.hear()) as {scale: number; error?: string};
             assert.equal(error, undefined, error);
-            if (scale > 1)
-                console.error(`repeating ${name} after a stall: ${reason}`);
+            if (scale > 1) console.error(`repeating ${name} after a stall: ${reason}`);
             try {
                 return await attempt(scale);
             } catch (failure) {
-                if (!(failure instanceof Late))
-                    throw failure;
+                if (!(failure instanceof Late)) throw failure;
                 reason = failure.message;
             }
         }

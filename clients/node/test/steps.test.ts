@@ -9,12 +9,22 @@ import {DictPutSchema, ExecuteSchema, RequestSchema, ResponseSchema, Status} fro
 import {encodeExecute} from "../src/wire/items.js";
 import {decodeDictResponse, encodeGet, encodePut} from "../src/wire/steps.js";
 
-const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n}, id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
+const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n},
+    id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
 
 function check(op: Op, regionEpoch = 0n): void {
-    for (const [number, timeoutMs] of [[1, 0], [2 ** 40, 0xffffffff]] as const) {
-        const expected = toBinary(RequestSchema, create(RequestSchema, {id: BigInt(number), timeoutMs, regionEpoch, op}));
-        assert.deepEqual(Buffer.from(encodeRequest(number, timeoutMs, op, regionEpoch)), Buffer.from(new BinaryWriter().bytes(expected).finish()));
+    for (const [number, timeoutMs] of [
+        [1, 0],
+        [2 ** 40, 0xffffffff],
+    ] as const) {
+        const expected = toBinary(
+            RequestSchema,
+            create(RequestSchema, {id: BigInt(number), timeoutMs, regionEpoch, op}),
+        );
+        assert.deepEqual(
+            Buffer.from(encodeRequest(number, timeoutMs, op, regionEpoch)),
+            Buffer.from(new BinaryWriter().bytes(expected).finish()),
+        );
     }
 }
 
@@ -23,7 +33,7 @@ function random(seed: number): (limit: number) => number {
     let state = seed;
     return (limit) => {
         state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
-        return Math.floor(state / 2 ** 32 * limit);
+        return Math.floor((state / 2 ** 32) * limit);
     };
 }
 
@@ -31,10 +41,19 @@ test("gets and puts are encoded as by the generated code", () => {
     const get = create(RequestSchema, {op: {case: "dictGet", value: {part, key: Buffer.alloc(200, "k")}}}).op;
     assert(get.case === "dictGet" && encodeGet(1, 0, get.value));
     check(get);
-    const values: MessageInitShape<typeof DictPutSchema>["value"][] = [{value: {case: "data", value: Buffer.alloc(4000, 1)}},
-        {value: {case: "text", value: new Uint8Array()}}, {value: {case: "json", value: Buffer.from("[]")}}, {value: {case: "integer", value: -5n}}];
+    const values: MessageInitShape<typeof DictPutSchema>["value"][] = [
+        {value: {case: "data", value: Buffer.alloc(4000, 1)}},
+        {value: {case: "text", value: new Uint8Array()}},
+        {value: {case: "json", value: Buffer.from("[]")}},
+        {value: {case: "integer", value: -5n}},
+    ];
     for (const value of values) {
-        for (const only of [{case: undefined}, {case: "ifAbsent", value: true}, {case: "ifPresent", value: true}, {case: "ifVersion", value: 5n}] as const) {
+        for (const only of [
+            {case: undefined},
+            {case: "ifAbsent", value: true},
+            {case: "ifPresent", value: true},
+            {case: "ifVersion", value: 5n},
+        ] as const) {
             const put = create(DictPutSchema, {key: Buffer.from("key"), value, expireMs: 100000n, only});
             const execute = create(ExecuteSchema, {id, items: {steps: [{part, step: {case: "dictPut", value: put}}]}});
             const isSupported = value!.value!.case !== "integer" && only.case !== "ifVersion";
@@ -46,45 +65,88 @@ test("gets and puts are encoded as by the generated code", () => {
 });
 
 test("random transactions are encoded as by the generated code", () => {
-    const randomBelow = random(1), many = <Item>(make: () => Item) => Array.from({length: randomBelow(4)}, make);
-    const word = () => (BigInt(randomBelow(2 ** 32)) << 32n | BigInt(randomBelow(2 ** 32))) >> BigInt(randomBelow(65)); // a random word of any bit length
+    const randomBelow = random(1),
+        many = <Item>(make: () => Item) => Array.from({length: randomBelow(4)}, make);
+    // a random word of any bit length
+    const word = () =>
+        ((BigInt(randomBelow(2 ** 32)) << 32n) | BigInt(randomBelow(2 ** 32))) >> BigInt(randomBelow(65));
     // Several long items overflow the packer's buffer, which tests the fallback to the generated code.
     const data = () => Buffer.alloc(randomBelow(8) === 0 ? randomBelow(40000) : randomBelow(200), randomBelow(256));
     for (let i = 0; i < 2000; i++) {
-        const items = {compares: many(() => ({address: word(), expected: data()})), reads: many(() => ({address: word(), length: word()})),
-            writes: many(() => ({address: word(), data: data()})), adds: many(() => ({address: word(), delta: word()}))};
+        const items = {
+            compares: many(() => ({address: word(), expected: data()})),
+            reads: many(() => ({address: word(), length: word()})),
+            writes: many(() => ({address: word(), data: data()})),
+            adds: many(() => ({address: word(), delta: word()})),
+        };
         const name = {session: randomBelow(2 ** 32), lane: randomBelow(16), generation: word(), sequence: word()};
-        check({case: "execute", value: {id: name, items, waitMs: randomBelow(2) * randomBelow(60000)}}, randomBelow(2) ? word() : 0n);
+        check(
+            {case: "execute", value: {id: name, items, waitMs: randomBelow(2) * randomBelow(60000)}},
+            randomBelow(2) ? word() : 0n,
+        );
     }
     const supported = create(ExecuteSchema, {id, items: {adds: [{address: 1n << 63n, delta: (1n << 64n) - 1n}]}});
     assert(encodeExecute(1, 0, supported, 5n));
 });
 
 test("transactions are encoded correctly at the limits of integers and of the buffer", () => {
-    const max = (1n << 64n) - 1n, name = {session: 0xffffffff, lane: 15, generation: max, sequence: max};
+    const max = (1n << 64n) - 1n,
+        name = {session: 0xffffffff, lane: 15, generation: max, sequence: max};
     for (let bits = 0n; bits <= 64n; bits++) {
-        for (const word of [(1n << bits) - 1n, 1n << bits & max])
-            check({case: "execute", value: {id: name, items: {adds: [{address: word, delta: word}], writes: [{address: word, data: new Uint8Array()}]}}}, word);
+        for (const word of [(1n << bits) - 1n, (1n << bits) & max])
+            check(
+                {
+                    case: "execute",
+                    value: {
+                        id: name,
+                        items: {
+                            adds: [{address: word, delta: word}],
+                            writes: [{address: word, data: new Uint8Array()}],
+                        },
+                    },
+                },
+                word,
+            );
     }
     for (let length = 65200; length <= 65540; length += 4)
-        check({case: "execute", value: {id: name, items: {writes: [{address: max, data: Buffer.alloc(length, 1)}]}, waitMs: 60000}}, max);
+        check(
+            {
+                case: "execute",
+                value: {id: name, items: {writes: [{address: max, data: Buffer.alloc(length, 1)}]}, waitMs: 60000},
+            },
+            max,
+        );
     check({case: "execute", value: {id: name, items: {}}});
 });
 
 test("responses are decoded as by the generated code", () => {
     const pack = (result: MessageInitShape<typeof ResponseSchema>["result"], status = Status.OK) =>
         Buffer.from(toBinary(ResponseSchema, create(ResponseSchema, {id: 7n, status, result})));
-    const entry = {value: {value: {case: "text", value: Buffer.alloc(300, "x")}}, version: 1n << 45n, leftMs: 5n} as const;
-    const supported = [pack({case: "dictGet", value: {entry}}), pack({case: "dictGet", value: {}}),
+    const entry = {
+        value: {value: {case: "text", value: Buffer.alloc(300, "x")}},
+        version: 1n << 45n,
+        leftMs: 5n,
+    } as const;
+    const supported = [
+        pack({case: "dictGet", value: {entry}}),
+        pack({case: "dictGet", value: {}}),
         pack({case: "transaction", value: {outcome: 1, steps: [{found: true, version: 9n}]}}),
-        pack({case: "transaction", value: {outcome: 1, answer: Buffer.alloc(300, 7)}})];
+        pack({case: "transaction", value: {outcome: 1, answer: Buffer.alloc(300, 7)}}),
+    ];
     for (const body of supported) {
-        const plain = (value: unknown) => JSON.parse(JSON.stringify(value, (_, item: unknown) => typeof item === "bigint" ? `${item}n` : item)) as unknown;
+        const plain = (value: unknown) =>
+            JSON.parse(
+                JSON.stringify(value, (_, item: unknown) => (typeof item === "bigint" ? `${item}n` : item)),
+            ) as unknown;
         assert.deepEqual(plain(decodeDictResponse(body)), plain(fromBinary(ResponseSchema, body)));
         for (let length = 0; length < body.length; length++)
             assert.equal(decodeDictResponse(body.subarray(0, length)), undefined);
     }
-    for (const body of [pack({case: "dictGet", value: {}}, Status.NOT_FOUND), pack({case: "transaction", value: {outcome: 3, reason: 2, refusal: 1}}),
-        pack({case: "dictGet", value: {entry: {value: {value: {case: "integer", value: 5n}}}}}), pack({case: "write", value: {}})])
+    for (const body of [
+        pack({case: "dictGet", value: {}}, Status.NOT_FOUND),
+        pack({case: "transaction", value: {outcome: 3, reason: 2, refusal: 1}}),
+        pack({case: "dictGet", value: {entry: {value: {value: {case: "integer", value: 5n}}}}}),
+        pack({case: "write", value: {}}),
+    ])
         assert.equal(decodeDictResponse(body), undefined);
 });

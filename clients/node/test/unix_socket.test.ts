@@ -37,7 +37,10 @@ async function listen(t: TestContext, serve: (socket: Socket) => unknown, path?:
 /** Opens a client whose configuration has `port` in place of the node's. */
 async function openAt(t: TestContext, grid: Grid, servers: TestGrid, port: number): Promise<Grid> {
     const config = join(servers.directory, "other.cfg");
-    writeFileSync(config, readFileSync(servers.config, "utf8").replace(`:${grid["context"].config.nodes[0]!.port}`, `:${port}`));
+    writeFileSync(
+        config,
+        readFileSync(servers.config, "utf8").replace(`:${grid["context"].config.nodes[0]!.port}`, `:${port}`),
+    );
     const other = await servers.open({config});
     t.after(() => other.close());
     disableProbe(other);
@@ -49,35 +52,62 @@ interface FakeOptions {
     isOdd?: boolean;
     /** What the Unix socket does with a connection. Default: serve it. "absent": nothing listens there. */
     unix?: "absent" | "close" | "refuse";
-    /** The first TCP connection is closed together with its Hello response, as if the node had exited. Later ones offer no socket. */
+    /** The first TCP connection is closed together with its Hello response, as if the node had exited. Later ones offer
+     *  no socket. */
     exits?: boolean;
 }
 
 /** Starts a node that answers Hello and writes. Returns its port, and the log of the requests that it receives. */
-async function startFake(t: TestContext, real: Grid, {isOdd, unix, exits}: FakeOptions): Promise<{port: number; log: string[]}> {
+async function startFake(
+    t: TestContext,
+    real: Grid,
+    {isOdd, unix, exits}: FakeOptions,
+): Promise<{port: number; log: string[]}> {
     await real.write(0, Buffer.alloc(1));
-    const unixSocket = (randomBytes(8).readBigUInt64LE() | 3n) ^ (isOdd ? 0n : 1n), log: string[] = [];
+    const unixSocket = (randomBytes(8).readBigUInt64LE() | 3n) ^ (isOdd ? 0n : 1n),
+        log: string[] = [];
     const serve = async (socket: Socket, kind: string) => {
         for await (const {id, op} of sizeDelimitedDecodeStream(RequestSchema, socket)) {
-            const isFirst = log.push(`${kind} ${op.case}${op.case === "hello" && op.value.unixKey ? ` ${op.value.unixKey}` : ""}`) === 1;
-            const hello: MessageInitShape<typeof HelloResultSchema> = {...real["context"].conn(0).hello!, unixSocket: exits && !isFirst ? 0n : unixSocket,
-                unixKey: 7n, clientPort: socket.remotePort ?? 0};
+            const isFirst =
+                log.push(
+                    `${kind} ${op.case}${op.case === "hello" && op.value.unixKey ? ` ${op.value.unixKey}` : ""}`,
+                ) === 1;
+            const hello: MessageInitShape<typeof HelloResultSchema> = {
+                ...real["context"].conn(0).hello!,
+                unixSocket: exits && !isFirst ? 0n : unixSocket,
+                unixKey: 7n,
+                clientPort: socket.remotePort ?? 0,
+            };
             const status = kind === "unix" && unix === "refuse" ? Status.UNAUTHENTICATED : Status.OK;
-            socket.write(sizeDelimitedEncode(ResponseSchema, create(ResponseSchema,
-                {id, status, result: op.case === "hello" ? {case: "hello", value: hello} : {case: "write", value: {}}})));
-            if (exits && isFirst)
-                socket.destroy();
+            socket.write(
+                sizeDelimitedEncode(
+                    ResponseSchema,
+                    create(ResponseSchema, {
+                        id,
+                        status,
+                        result: op.case === "hello" ? {case: "hello", value: hello} : {case: "write", value: {}},
+                    }),
+                ),
+            );
+            if (exits && isFirst) socket.destroy();
         }
     };
     const path = `\0mcomp.${unixSocket.toString(16).padStart(16, "0")}`.padEnd(108, "\0");
     if (unix !== "absent")
-        await listen(t, (socket) => unix === "close" ? socket.destroy() : serve(socket, "unix").catch(() => {}), path);
+        await listen(
+            t,
+            (socket) => (unix === "close" ? socket.destroy() : serve(socket, "unix").catch(() => {})),
+            path,
+        );
     return {port: await listen(t, (socket) => serve(socket, "tcp").catch(() => {})), log};
 }
 
 test("only runtimes that handle abstract names use them", () => {
     const versions = ["18.20.4", "20.7.0", "20.8.0", "20.20.2", "22.0.0"];
-    assert.deepEqual(versions.map((node) => supportsAbstractNames({node})), [false, false, true, true, true]);
+    assert.deepEqual(
+        versions.map((node) => supportsAbstractNames({node})),
+        [false, false, true, true, true],
+    );
     assert.equal(supportsAbstractNames({node: "22.6.0", bun: "1.2.0"}), false);
 });
 
@@ -85,26 +115,41 @@ describe("a node on this machine", {skip, timeout: PATIENCE}, () => {
     const withGrid = TestGrid.shared({});
     setEnvironment("", "");
 
-    test("is reached through its Unix socket unless the environment disables that", withGrid(async (_, servers) => {
-        for (const [local, unix, expected] of [["no", "", false], ["", "no", false], ["no", "yes", true], ["", "", true]] as const) {
-            setEnvironment(local, unix);
-            const grid = await servers.open();
-            await grid.write(0, Buffer.from("x"));
-            const uses = usesUnix(grid);
-            await grid.close();
-            assert.equal(uses, expected, `MCOMP_LOCAL=${local} MCOMP_UNIX=${unix}`);
-        }
-    }));
+    test(
+        "is reached through its Unix socket unless the environment disables that",
+        withGrid(async (_, servers) => {
+            for (const [local, unix, expected] of [
+                ["no", "", false],
+                ["", "no", false],
+                ["no", "yes", true],
+                ["", "", true],
+            ] as const) {
+                setEnvironment(local, unix);
+                const grid = await servers.open();
+                await grid.write(0, Buffer.from("x"));
+                const uses = usesUnix(grid);
+                await grid.close();
+                assert.equal(uses, expected, `MCOMP_LOCAL=${local} MCOMP_UNIX=${unix}`);
+            }
+        }),
+    );
 
-    test("is not reached past a proxy", (t) => withGrid(async (grid, servers) => {
-        const port = await listen(t, (socket) => socket.pipe(connect(grid["context"].config.nodes[0]!).on("error", () => {})).pipe(socket));
-        const proxied = await openAt(t, grid, servers, port);
-        await proxied.write(0, Buffer.from("x"));
-        assert.equal(usesUnix(proxied), false);
-    })());
+    test("is not reached past a proxy", (t) =>
+        withGrid(async (grid, servers) => {
+            const port = await listen(t, (socket) =>
+                socket.pipe(connect(grid["context"].config.nodes[0]!).on("error", () => {})).pipe(socket),
+            );
+            const proxied = await openAt(t, grid, servers, port);
+            await proxied.write(0, Buffer.from("x"));
+            assert.equal(usesUnix(proxied), false);
+        })());
 
     test("is not reached without TLS, although a node behind a TLS proxy may offer that", () => {
-        const mayLeave = (tcp: Socket) => mayUseUnixSocket({unixSocket: 2n, clientPort: 1}, Object.defineProperty(tcp.destroy(), "localPort", {value: 1}));
+        const mayLeave = (tcp: Socket) =>
+            mayUseUnixSocket(
+                {unixSocket: 2n, clientPort: 1},
+                Object.defineProperty(tcp.destroy(), "localPort", {value: 1}),
+            );
         assert.deepEqual([mayLeave(new Socket()), mayLeave(new TLSSocket(new Socket()))], [true, false]);
     });
 
@@ -113,27 +158,46 @@ describe("a node on this machine", {skip, timeout: PATIENCE}, () => {
         ["stays on TCP if it does not own the padded name", {isOdd: true}, ["tcp hello", "tcp write"]],
         ["stays on TCP if its socket does not exist", {unix: "absent"}, ["tcp hello", "tcp write"]],
         ["is reached over TCP again if its socket closes", {unix: "close"}, ["tcp hello", "tcp hello", "tcp write"]],
-        ["is reached over TCP again if its socket refuses", {unix: "refuse"}, ["tcp hello", "unix hello 7", "tcp hello", "tcp write"]],
-        ["is not sent its key if TCP has closed, since the name may have a new owner", {exits: true}, ["tcp hello", "tcp hello", "tcp write"]],
+        [
+            "is reached over TCP again if its socket refuses",
+            {unix: "refuse"},
+            ["tcp hello", "unix hello 7", "tcp hello", "tcp write"],
+        ],
+        [
+            "is not sent its key if TCP has closed, since the name may have a new owner",
+            {exits: true},
+            ["tcp hello", "tcp hello", "tcp write"],
+        ],
     ];
     for (const [name, options, expected] of cases) {
-        test(name, (t) => withGrid(async (grid, servers) => {
-            const {port, log} = await startFake(t, grid, options);
-            await (await openAt(t, grid, servers, port)).write(0, Buffer.from("x"));
-            assert.deepEqual(log, expected);
-        })());
+        test(name, (t) =>
+            withGrid(async (grid, servers) => {
+                const {port, log} = await startFake(t, grid, options);
+                await (await openAt(t, grid, servers, port)).write(0, Buffer.from("x"));
+                assert.deepEqual(log, expected);
+            })(),
+        );
     }
 
-    test("tells the outcome of a write that meets its closed socket, and is reached there again after a restart", withGrid(async (grid, servers) => {
-        // The event loop must not see the end of the connection before the write, so wait synchronously until the server has exited.
-        const conn = grid["context"].conn(0), pid = String((await grid.nodeStatus(0)).processId);
-        execFileSync("sh", ["-c", 'kill -TERM $0; while grep -qs "^State:.[^Z]" /proc/$0/task/*/status; do sleep 0.01; done', pid]);
-        conn.touchedAt = Infinity; // skip the check of an idle connection
-        const written = grid.write(0, Buffer.from("x"));
-        written.catch(() => {});
-        await servers.do("kill", 0);
-        await servers.do("start", 0);
-        await written;
-        assert.deepEqual([String(await grid.read(0, 1)), usesUnix(grid)], ["x", true]);
-    }));
+    test(
+        "tells the outcome of a write that meets its closed socket, and is reached there again after a restart",
+        withGrid(async (grid, servers) => {
+            // The event loop must not see the end of the connection before the write, so wait synchronously until the
+            // server has exited.
+            const conn = grid["context"].conn(0),
+                pid = String((await grid.nodeStatus(0)).processId);
+            execFileSync("sh", [
+                "-c",
+                'kill -TERM $0; while grep -qs "^State:.[^Z]" /proc/$0/task/*/status; do sleep 0.01; done',
+                pid,
+            ]);
+            conn.touchedAt = Infinity; // skip the check of an idle connection
+            const written = grid.write(0, Buffer.from("x"));
+            written.catch(() => {});
+            await servers.do("kill", 0);
+            await servers.do("start", 0);
+            await written;
+            assert.deepEqual([String(await grid.read(0, 1)), usesUnix(grid)], ["x", true]);
+        }),
+    );
 });

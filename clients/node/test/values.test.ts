@@ -18,10 +18,21 @@ describe("values", () => {
                 return this.#secret;
             }
         }
-        for (const value of [new Map([[1, 2]]), new Set([1]), new Date(NaN), /x/, new Error("x"), Promise.resolve(), new Float64Array(1), new ArrayBuffer(1),
-            new Hidden(), runInNewContext("new Map()"), () => 1, Symbol("x")]) {
-            for (const outer of [value, [value], {a: {b: value}}])
-                assert.throws(() => encode(outer), TypeError);
+        for (const value of [
+            new Map([[1, 2]]),
+            new Set([1]),
+            new Date(NaN),
+            /x/,
+            new Error("x"),
+            Promise.resolve(),
+            new Float64Array(1),
+            new ArrayBuffer(1),
+            new Hidden(),
+            runInNewContext("new Map()"),
+            () => 1,
+            Symbol("x"),
+        ]) {
+            for (const outer of [value, [value], {a: {b: value}}]) assert.throws(() => encode(outer), TypeError);
         }
         const cycle: unknown[] = [];
         cycle.push(cycle, cycle);
@@ -39,23 +50,41 @@ describe("values", () => {
 
     test("are refused as soon as they are too long", () => {
         let doubled: unknown = 0;
-        for (let i = 0; i < 100; i++)
-            doubled = i % 2 ? [doubled, doubled] : {a: doubled, b: doubled};
+        for (let i = 0; i < 100; i++) doubled = i % 2 ? [doubled, doubled] : {a: doubled, b: doubled};
         assert.throws(() => encode(doubled), {status: "INVALID_ARGUMENT", message: /1 MiB/});
     });
 
     test("follow JSON.stringify() for classes, toJSON() and undefined properties", () => {
         class Point {
-            constructor(readonly x: number, readonly label?: string) {}
+            constructor(
+                readonly x: number,
+                readonly label?: string,
+            ) {}
         }
-        for (const value of [new Point(1), {url: new URL("mcomp://a/b")}, runInNewContext("({a: [1], b: {}})"), Object.create(null), ["\"\\\n\0\u{1f600}"],
-            JSON.parse('{"__proto__": 1}')])
+        for (const value of [
+            new Point(1),
+            {url: new URL("mcomp://a/b")},
+            runInNewContext("({a: [1], b: {}})"),
+            Object.create(null),
+            ['"\\\n\0\u{1f600}'],
+            JSON.parse('{"__proto__": 1}'),
+        ])
             assert.deepEqual(roundTrip(value), JSON.parse(JSON.stringify(value)));
     });
 
     test("keep bigints apart from numbers, and from digits in strings", () => {
-        const value = {"12345678901234567890": ["a\\\" 12345678901234567890", 2n ** 53n, -(2n ** 70n), 2 ** 53 - 1, 2 ** 60, 0.1234567890123456, -0],
-            long: "\\".repeat(400000)};
+        const value = {
+            "12345678901234567890": [
+                'a\\" 12345678901234567890',
+                2n ** 53n,
+                -(2n ** 70n),
+                2 ** 53 - 1,
+                2 ** 60,
+                0.1234567890123456,
+                -0,
+            ],
+            long: "\\".repeat(400000),
+        };
         assert.deepEqual(roundTrip(value), value);
     });
 });

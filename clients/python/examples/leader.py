@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Leader election. Start it several times: one process leads and counts, and the others wait. If the leader is killed, another continues the count.
+"""Leader election. Start it several times: one process leads and counts, and the others wait. If the leader is killed,
+another continues the count.
 
     python3 leader.py NAME
 """
+
 from __future__ import annotations
 
 import sys

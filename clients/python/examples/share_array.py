@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Fills one NumPy array from several processes, and prints its sum. Start it four times: each process claims different rows. If one is killed, another takes
-over its rows.
+"""Fills one NumPy array from several processes, and prints its sum. Start it four times: each process claims different
+rows. If one is killed, another takes over its rows.
 
     python3 share_array.py
 """
+
 from __future__ import annotations
 
 import mcomp
@@ -20,7 +21,7 @@ with mcomp.Grid() as grid:
             try:
                 with grid.lock(f"table.locks+{8 * part}", wait=False) as lock:
                     rows = numpy.arange(part * ROWS // PARTS, (part + 1) * ROWS // PARTS)
-                    table[rows[0]:rows[-1] + 1] = numpy.outer(rows, numpy.arange(COLUMNS))
+                    table[rows[0] : rows[-1] + 1] = numpy.outer(rows, numpy.arange(COLUMNS))
                     done.transaction().fence(lock).write(8 * part, 1).commit()
             except (mcomp.TimedOut, mcomp.CompareFailed):
                 pass  # another process is working on this part

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cache backend for Django, which can also store its sessions. See docs/use/django.md.
 
-    CACHES = {"default": {"BACKEND": "mcomp.django.GridCache", "LOCATION": "mcomp://10.0.0.1:7100"}}
+CACHES = {"default": {"BACKEND": "mcomp.django.GridCache", "LOCATION": "mcomp://10.0.0.1:7100"}}
 """
+
 from __future__ import annotations
 
 import hashlib
@@ -22,10 +23,18 @@ from ._structures.parts import SECONDS_MAX
 __all__ = ["GridCache"]
 _KEY_BYTES_MAX, _VALUE_BYTES_MAX = 1024, 1 << 20
 _CULL_OPTIONS = ("MAX_ENTRIES", "CULL_FREQUENCY")  # ignored, since the cache is limited in bytes
-_dictionaries: dict[str, Dictionary] = {}  # by settings. Django creates a backend for each thread or request, and they share connections
+# by settings. Django creates a backend for each thread or request, and they share connections
+_dictionaries: dict[str, Dictionary] = {}
 
 
-def _open(location: str, name: str = "django", size: int | str | None = None, nodes: int | str = 1, evict: bool = True, **options: Any) -> Dictionary:
+def _open(
+    location: str,
+    name: str = "django",
+    size: int | str | None = None,
+    nodes: int | str = 1,
+    evict: bool = True,
+    **options: Any,
+) -> Dictionary:
     options.setdefault("retry_writes", True)  # so that set_many() and delete_many() outlast a restart
     grid = Grid(location or None, **options)
     return (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
@@ -33,7 +42,9 @@ def _open(location: str, name: str = "django", size: int | str | None = None, no
 
 def _dump(value: Any) -> int | bytes:
     """Leaves integers as they are, so that the server can add to them."""
-    return value if type(value) is int and -(1 << 63) <= value < 1 << 63 else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)  # noqa: E721
+    return (
+        value if type(value) is int and -(1 << 63) <= value < 1 << 63 else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
+    )  # noqa: E721
 
 
 def _load(stored: Any) -> Any:
@@ -43,14 +54,17 @@ def _load(stored: Any) -> Any:
 class GridCache(BaseCache):  # type: ignore[misc]
     """Keeps a Django cache in a cache or dictionary of the grid. Values other than integers are pickled.
 
-    BaseCache applies TIMEOUT, KEY_PREFIX, KEY_FUNCTION and VERSION. There is no MAX_ENTRIES: the option ``size`` limits the cache in bytes.
+    BaseCache applies TIMEOUT, KEY_PREFIX, KEY_FUNCTION and VERSION. There is no MAX_ENTRIES: the option ``size`` limits
+    the cache in bytes.
     """
 
     def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         if isinstance(location, (list, tuple)):
             if len(location) > 1:
-                raise ImproperlyConfigured(f"LOCATION has {len(location)} entries: list the nodes in one string, such as mcomp://HOST:PORT,HOST:PORT")
+                raise ImproperlyConfigured(
+                    f"LOCATION has {len(location)} entries: list the nodes in one string, such as mcomp://HOST:PORT,HOST:PORT"
+                )
             location = "".join(location)
         self._location: Any = location
         self._options = {name: value for name, value in params.get("OPTIONS", {}).items() if name not in _CULL_OPTIONS}
@@ -67,14 +81,18 @@ class GridCache(BaseCache):  # type: ignore[misc]
         return full if len(full.encode()) <= _KEY_BYTES_MAX else "sha256:" + hashlib.sha256(full.encode()).hexdigest()
 
     def _fits(self, key: str, stored: int | bytes) -> bool:
-        """Returns false if the value is too long for a cache that may evict. For any other, storing it raises an error."""
+        """Returns false if the value is too long for a cache that may evict. For any other, storing it raises an
+        error."""
         if isinstance(stored, int) or len(stored) <= _VALUE_BYTES_MAX or not self._options.get("evict", True):
             return True
-        logging.getLogger("mcomp").warning("%r is not cached: its value has %d bytes, and the limit is 1 MiB", key, len(stored))
+        logging.getLogger("mcomp").warning(
+            "%r is not cached: its value has %d bytes, and the limit is 1 MiB", key, len(stored)
+        )
         return False
 
     def _put(self, key: str, stored: int | bytes, expire: float | None, if_absent: bool = False) -> bool:
-        """Returns false if the key exists and `if_absent` is set, or if the value is too long for a cache that may evict."""
+        """Returns false if the key exists and `if_absent` is set, or if the value is too long for a cache that may
+        evict."""
         try:
             return self._fits(key, stored) and bool(self._entries.put(key, stored, expire=expire, if_absent=if_absent))
         except FailedPrecondition as error:  # only the node knows the limit of a small cache
@@ -133,7 +151,9 @@ class GridCache(BaseCache):  # type: ignore[misc]
         names = {self._key(key, version): key for key in keys}
         return {names[key]: _load(stored) for key, stored in self._entries.get_many(names).items()}
 
-    def set_many(self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
+    def set_many(
+        self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
         expire, items = self.get_backend_timeout(timeout), {key: _dump(value) for key, value in data.items()}
         failed = [key for key, stored in items.items() if not self._fits(key, stored)]
         self.delete_many(items if expire == 0 else failed, version)

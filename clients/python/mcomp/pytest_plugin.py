@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Fixtures that give each test an empty grid. pytest loads this module if mcomp is installed; nothing else imports it, so pytest stays optional."""
+"""Fixtures that give each test an empty grid. pytest loads this module if mcomp is installed; nothing else imports it,
+so pytest stays optional."""
+
 from __future__ import annotations
 
 from collections.abc import Iterator

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """OpenTelemetry traces and metrics. Requires the package opentelemetry-api: pip install 'mcomp[otel]'.
 
-    mcomp.hooks.append(mcomp.telemetry.OpenTelemetry())  # applies to all grids created afterwards
+mcomp.hooks.append(mcomp.telemetry.OpenTelemetry())  # applies to all grids created afterwards
 """
+
 from __future__ import annotations
 
 from typing import Any
@@ -11,12 +12,13 @@ from ._base.hooks import CallInfo, Hook
 from ._version import VERSION
 from .errors import Error
 
-_BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)  # in seconds, as the semantic conventions recommend; the defaults assume milliseconds
+# in seconds, as the semantic conventions recommend; the defaults assume milliseconds
+_BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)
 
 
 class OpenTelemetry(Hook):
-    """A hook that records a span for each call and a histogram of call durations, named after the semantic conventions for databases. Uses the global
-    providers by default."""
+    """A hook that records a span for each call and a histogram of call durations, named after the semantic conventions
+    for databases. Uses the global providers by default."""
 
     def __init__(self, tracer_provider: Any = None, meter_provider: Any = None) -> None:
         try:
@@ -33,14 +35,19 @@ class OpenTelemetry(Hook):
             self._durations = meter.create_histogram(*histogram)
 
     def _attributes(self, call: CallInfo) -> dict[str, Any]:
-        attributes: dict[str, Any] = {"db.system.name": "mcomp", "db.namespace": call.grid, "db.operation.name": call.operation}
+        attributes: dict[str, Any] = {
+            "db.system.name": "mcomp",
+            "db.namespace": call.grid,
+            "db.operation.name": call.operation,
+        }
         if call.address is not None:
             attributes.update({"server.address": call.address.host, "server.port": call.address.port})
         return attributes
 
     def call_started(self, call: CallInfo) -> None:
-        call.kept[self] = self._tracer.start_span(f"{call.operation} {call.grid}", kind=self._trace.SpanKind.CLIENT,
-                                                  attributes=self._attributes(call))
+        call.kept[self] = self._tracer.start_span(
+            f"{call.operation} {call.grid}", kind=self._trace.SpanKind.CLIENT, attributes=self._attributes(call)
+        )
 
     def call_ended(self, call: CallInfo) -> None:
         attributes, span = self._attributes(call), call.kept[self]

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Batches, versions and clear(), beyond what the shared scenarios cover: encoding, round trips, growth, lost responses and older servers."""
+"""Batches, versions and clear(), beyond what the shared scenarios cover: encoding, round trips, growth, lost responses
+and older servers."""
+
 import asyncio
 import random
 import unittest
@@ -18,7 +20,16 @@ from mcomp._base import wire
 from mcomp._structures.batches import pack_items, parse_entries
 from mcomp._structures.values import encode
 
-VALUES = [-5, 0, 1 << 62, 0.5, None, [1, "a"], "grün", *(kind * length for kind in ("x", b"\xff") for length in (*range(135), 3999, 4000, 4001, 20000))]
+VALUES = [
+    -5,
+    0,
+    1 << 62,
+    0.5,
+    None,
+    [1, "a"],
+    "grün",
+    *(kind * length for kind in ("x", b"\xff") for length in (*range(135), 3999, 4000, 4001, 20000)),
+]
 
 
 class Calls(mcomp.Hook):
@@ -36,8 +47,12 @@ class Encoding(unittest.TestCase):
         for key in (b"k", b"k" * 127, b"k" * 128):
             keys, fields, long_items = pack_items([key] * len(VALUES), VALUES)
             short = [value for value in VALUES if not isinstance(value, (str, bytes)) or len(value) <= 4000]
-            expected = wire.MESSAGES["mcomp.v1.DictPutMany"](items=[{"key": key, "value": encode(value)} for value in short])
-            self.assertEqual((b"".join(fields), len(keys), len(long_items)), (expected.SerializeToString(), len(short), 4))
+            expected = wire.MESSAGES["mcomp.v1.DictPutMany"](
+                items=[{"key": key, "value": encode(value)} for value in short]
+            )
+            self.assertEqual(
+                (b"".join(fields), len(keys), len(long_items)), (expected.SerializeToString(), len(short), 4)
+            )
 
     def test_entries(self):
         entries = [entry for value in VALUES for entry in ({"value": encode(value), "version": 300, "left_ms": 5}, {})]
@@ -50,7 +65,12 @@ class Encoding(unittest.TestCase):
         for truncated in (data[:-5], b"\x0a", b"\x0a\x80", b"\x0a\x80\x80"):
             self.assertRaises(wire.Malformed, parse_entries, truncated, indexes, indexes, {})
         found = {}
-        parse_entries(wire.RESULTS[wire.DICT_GET_MANY](entries=[{"value": {"text": b"\xff"}, "version": 1}]).SerializeToString(), [0], ["malformed"], found)
+        parse_entries(
+            wire.RESULTS[wire.DICT_GET_MANY](entries=[{"value": {"text": b"\xff"}, "version": 1}]).SerializeToString(),
+            [0],
+            ["malformed"],
+            found,
+        )
         self.assertEqual(found, {"malformed": b"\xff"})
 
 
@@ -74,7 +94,11 @@ class Batches(unittest.TestCase):
         self.assertEqual(entries, items)
 
     def test_a_batch_grows_the_dictionary(self):
-        entries, stale, rng = self.grid.dict("growing", "1MiB", keys=bytes), self.grid.dict("growing", keys=bytes), random.Random(1)
+        entries, stale, rng = (
+            self.grid.dict("growing", "1MiB", keys=bytes),
+            self.grid.dict("growing", keys=bytes),
+            random.Random(1),
+        )
         self.assertEqual((len(entries), len(stale)), (0, 0))
         items = {b"%d" % number: rng.randbytes(rng.randrange(2000)) for number in range(3000)}
         entries.put_many(items)
@@ -88,7 +112,9 @@ class Batches(unittest.TestCase):
             def change(numbers):
                 numbers.append(number)
                 return numbers
+
             entries.modify("list", change, default=[])
+
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(append, range(60)))
         self.assertEqual(sorted(entries["list"]), list(range(60)))
@@ -96,11 +122,14 @@ class Batches(unittest.TestCase):
     def test_modify_with_a_coroutine(self):
         async def main():
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+
                 async def increment(count):
                     await asyncio.sleep(0)
                     return count + 1
+
                 entries = grid.dict("counted")
                 return await asyncio.gather(*(entries.modify("count", increment, default=0) for _ in range(10)))
+
         self.assertEqual(sorted(asyncio.run(main())), list(range(1, 11)))
 
     def test_modifications_of_one_grid_wait_in_line(self):
@@ -112,11 +141,14 @@ class Batches(unittest.TestCase):
 
         async def main():
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                tasks = [asyncio.create_task(grid.dict("line").modify("count", increment, default=0)) for _ in range(52)]
+                tasks = [
+                    asyncio.create_task(grid.dict("line").modify("count", increment, default=0)) for _ in range(52)
+                ]
                 await asyncio.sleep(0)
                 tasks.pop(0).cancel()
                 tasks.pop(5).cancel()
                 await asyncio.gather(*tasks)
+
         with mock.patch("mcomp._conn.line_locks.HOLD_MAX_S", PATIENCE_S), ThreadPoolExecutor(8) as pool:
             asyncio.run(main())
             list(pool.map(lambda _: self.grid.dict("line").modify("count", increment), range(50)))
@@ -135,13 +167,18 @@ class Batches(unittest.TestCase):
         version = entries.entry("key").version
         self.assertRaises(mcomp.InvalidArgument, entries.put, "key", 2, if_version=version, if_absent=True)
         self.assertRaises(TypeError, entries.put, "key", 2, if_version=entries.entry("key"))
-        for transaction in (self.grid.transaction().check(entries, "key", version + 1), self.grid.transaction().delete(entries, "key", if_version=version + 1)):
+        for transaction in (
+            self.grid.transaction().check(entries, "key", version + 1),
+            self.grid.transaction().delete(entries, "key", if_version=version + 1),
+        ):
             with self.assertRaises(mcomp.StepRefused) as caught:
                 transaction.commit()
             self.assertEqual(caught.exception.reason, "version")
         self.assertRaises(mcomp.StepRefused, self.grid.transaction().delete(entries, "key", if_version=0).commit)
         self.assertEqual(self.grid.transaction().delete(entries, "none", if_version=0).commit().steps, [False])
-        self.assertEqual((entries.entry("key"), list(entries.scan("k", keys_only=True))), (mcomp.Entry(1, version, None), ["key"]))
+        self.assertEqual(
+            (entries.entry("key"), list(entries.scan("k", keys_only=True))), (mcomp.Entry(1, version, None), ["key"])
+        )
 
     def test_cache_evicts_the_oldest_entries_of_batches(self):
         cache = self.grid.cache("oldest", "1MiB")
@@ -153,7 +190,10 @@ class Batches(unittest.TestCase):
 class Splits(unittest.TestCase):
     def test_handles_from_before_a_split(self):
         """The entries do not fit on one node, so the dictionary splits during the batch."""
-        with real.Grid(nodes=3, segment_size="8MiB", migration="full") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+        with (
+            real.Grid(nodes=3, segment_size="8MiB", migration="full") as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+        ):
             writer, reader, clearer = (grid.dict("d") for _ in range(3))
             self.assertEqual((reader.get("none"), clearer.get("none")), (None, None))
             items = {str(number): b"%04d" % number * 750 for number in range(2800)}
@@ -177,8 +217,12 @@ class Faults(unittest.TestCase):
                 losses.pop()
                 relay.cut()
             return body
+
         relay = self.enterContext(Relay(self.real, lose))
-        entries, repeating = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, retry_writes=retry)).dict("d") for retry in (False, True))
+        entries, repeating = (
+            self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, retry_writes=retry)).dict("d")
+            for retry in (False, True)
+        )
         losses.append("dict_put_many")
         with self.assertRaises(mcomp.Unavailable) as caught:
             entries.put_many({"key": 1})
@@ -198,10 +242,15 @@ class Faults(unittest.TestCase):
                 if request.HasField("dict_scan"):
                     request.dict_scan.prefix = b""
                 return super()._hide(request.SerializeToString())
+
         self.enterContext(OlderServer(self.real, "dict_get_many", "dict_put_many", "dict_peek"))
         grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
         entries = grid.dict("d")
-        for call in (lambda: entries.get_many(["a"]), lambda: entries.put_many({"a": 1}), lambda: grid.limiter("l", 1).peek("a")):
+        for call in (
+            lambda: entries.get_many(["a"]),
+            lambda: entries.put_many({"a": 1}),
+            lambda: grid.limiter("l", 1).peek("a"),
+        ):
             self.assertRaisesRegex(mcomp.Error, "upgrade the servers first", call)
         entries.update(a=1, b=2)
         self.assertEqual(list(entries.scan("b")), [("b", 2)])

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Hundreds of concurrent transactions on a few words make progress. Within one grid object, line locks serialize them, so few are aborted. Other processes
-may still conflict."""
+"""Hundreds of concurrent transactions on a few words make progress. Within one grid object, line locks serialize them,
+so few are aborted. Other processes may still conflict."""
+
 import asyncio
 import random
 import subprocess
@@ -36,6 +37,7 @@ def transfer(grid):
 
 def run_in_tasks(config):
     """Runs transfers in 200 asyncio tasks."""
+
     async def task(grid):
         for _ in range(ROUNDS):
             await transfer(grid)
@@ -43,6 +45,7 @@ def run_in_tasks(config):
     async def main():
         async with mcomp.aio.Grid(config, timeout=PATIENCE_S) as grid:
             await asyncio.gather(*(task(grid) for _ in range(TASKS)))
+
     asyncio.run(main())
 
 
@@ -56,6 +59,7 @@ def run_in_threads(config):
                 transfer(grid)
         except mcomp.Error as error:
             errors.append(error)
+
     with mcomp.Grid(config, timeout=PATIENCE_S) as grid:
         threads = [threading.Thread(target=task, args=(grid,)) for _ in range(TASKS)]
         for thread in threads:
@@ -88,7 +92,10 @@ class Contention(unittest.TestCase):
 
     def test_processes(self):
         rounds = (ROUNDS + 2) // 3  # enough to cause conflicts
-        programs = [subprocess.Popen([sys.executable, "-c", PROGRAM.format(name, self.real.config, rounds)]) for name in ("run_in_tasks", "run_in_threads")]
+        programs = [
+            subprocess.Popen([sys.executable, "-c", PROGRAM.format(name, self.real.config, rounds)])
+            for name in ("run_in_tasks", "run_in_threads")
+        ]
         self.assertEqual([program.wait() for program in programs], [0, 0])
         self.check(2 * TASKS * rounds, 1 << 30)
 
@@ -119,7 +126,11 @@ class GrantOrder(unittest.TestCase):
         self.assertEqual(self.locks._lines, {})
 
     def test_readers_share(self):
-        readers, writer, late = [self.request((0, 8, False)) for _ in range(3)], self.request((0, 8, True)), self.request((0, 8, False))
+        readers, writer, late = (
+            [self.request((0, 8, False)) for _ in range(3)],
+            self.request((0, 8, True)),
+            self.request((0, 8, False)),
+        )
         self.assertEqual([self.locks.enter(one) for one in (*readers, writer, late)], [True, True, True, False, False])
         for reader in readers:
             self.assertEqual(self.granted, [])
@@ -143,11 +154,17 @@ class GrantOrder(unittest.TestCase):
 
 class WaitingTransaction(unittest.TestCase):
     def test_keeps_waiting_through_kill_and_restore(self):
-        with real.Grid(snapd=True) as server, mcomp.Grid(server.config, timeout=PATIENCE_S) as grid, mcomp.Grid(server.config, timeout=PATIENCE_S) as other:
+        with (
+            real.Grid(snapd=True) as server,
+            mcomp.Grid(server.config, timeout=PATIENCE_S) as grid,
+            mcomp.Grid(server.config, timeout=PATIENCE_S) as other,
+        ):
             other.write(0, bytes(8))
             take(server)
             taken = []
-            thread = threading.Thread(target=lambda: taken.append(grid.transaction().compare(0, 1).add(0, 1).commit(wait=60)), daemon=True)
+            thread = threading.Thread(
+                target=lambda: taken.append(grid.transaction().compare(0, 1).add(0, 1).commit(wait=60)), daemon=True
+            )
             thread.start()
             wait_until(lambda: other.status(0).sessions > 0, what="the session of the transaction")
             for _ in range(10):

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries, caches and limiters on a real grid: concurrent clients, killed servers, and the examples in the manual."""
+"""Dictionaries, caches and limiters on a real grid: concurrent clients, killed servers, and the examples in the
+manual."""
+
 from __future__ import annotations
 
 import asyncio
@@ -34,12 +36,15 @@ class Messages(unittest.TestCase):
         def step(_kind: str, message: bytes, key: bytes) -> Any:  # pylint: disable=unused-argument
             packed.append(message)
             return iter(())
+
         for value in ("", "grün", b"\0" * 200, -5, 1 << 62, 0.5, [1, None]):
             for expire in (None, 0.001, 1e9):
                 for only in ({}, {"if_absent": True}, {"if_present": True}):
                     with mock.patch.object(entries, "step", step):
                         self.assertEqual(list(entries.put("a" * 130, value, expire, **only)), [])
-                    expected = wire.MESSAGES["mcomp.v1.DictPut"](key=b"a" * 130, value=encode(value), expire_ms=int((expire or 0) * 1000), **only)
+                    expected = wire.MESSAGES["mcomp.v1.DictPut"](
+                        key=b"a" * 130, value=encode(value), expire_ms=int((expire or 0) * 1000), **only
+                    )
                     self.assertEqual(packed.pop(), expected.SerializeToString())
         request = wire.Request(id=wire.ID_FIRST, timeout_ms=300, dict_get={"key": b"x"})
         self.assertEqual(wire.ask_request(wire.ID_FIRST, 300, wire.DICT_GET, b"\x12\1x"), wire.frame(request))
@@ -47,10 +52,20 @@ class Messages(unittest.TestCase):
     def test_responses(self) -> None:
         def take(more: bytes = b"", cut: int = 0, **fields: Any) -> Any:
             data = wire.frame(wire.Response(**{"id": wire.ID_FIRST, "status": 1, "dict_get": result, **fields})) + more
-            return wire.take_result(bytearray(data + b"what earlier answers left"), len(data) - cut, wire.ID_FIRST, wire.DICT_GET)
+            return wire.take_result(
+                bytearray(data + b"what earlier answers left"), len(data) - cut, wire.ID_FIRST, wire.DICT_GET
+            )
+
         for result in ({}, {"entry": {"value": {"text": b"x" * 300}, "version": 1}}):
             self.assertEqual(take(), wire.MESSAGES["mcomp.v1.DictGetResult"](**result))
-            for other in ({"id": wire.ID_FIRST + 1}, {"status": 5}, {"message": "x"}, {"more": b"\0"}, {"cut": 1}, {"dict_get": None, "status": 5}):
+            for other in (
+                {"id": wire.ID_FIRST + 1},
+                {"status": 5},
+                {"message": "x"},
+                {"more": b"\0"},
+                {"cut": 1},
+                {"dict_get": None, "status": 5},
+            ):
                 self.assertIsNone(take(**other), other)
 
 
@@ -60,8 +75,14 @@ class Dictionaries(unittest.TestCase):
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
     def test_old_server_gives_upgrade_hint(self) -> None:
-        with real.Grid(segment_size=8 * MIB, tls=False) as grid, OldReleaseRelay(grid, "open_part"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
-            with self.assertRaisesRegex(mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade the servers first") as caught:
+        with (
+            real.Grid(segment_size=8 * MIB, tls=False) as grid,
+            OldReleaseRelay(grid, "open_part"),
+            mcomp.Grid(grid.config, timeout=PATIENCE_S) as client,
+        ):
+            with self.assertRaisesRegex(
+                mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade the servers first"
+            ) as caught:
                 client.dict("x")["key"] = 1
             self.assertIs(caught.exception.status, mcomp.Status.UNIMPLEMENTED)
             self.assertEqual(client.regions(), [])
@@ -69,12 +90,24 @@ class Dictionaries(unittest.TestCase):
     def test_mapping_interface(self) -> None:
         self.open()
         one = self.grid.dict("one")
-        values = {"bytes": b"\0\xff", "text": "grün", "": None, "int": -(1 << 63), "real": 0.1, "no": False, "list": [1, {"a": None}], "empty": b"",
-                  "page": "<p>" * 5000, "longest": b"x" * MIB}
+        values = {
+            "bytes": b"\0\xff",
+            "text": "grün",
+            "": None,
+            "int": -(1 << 63),
+            "real": 0.1,
+            "no": False,
+            "list": [1, {"a": None}],
+            "empty": b"",
+            "page": "<p>" * 5000,
+            "longest": b"x" * MIB,
+        }
         del values[""]
         one.update(values)
         self.assertEqual(dict(one.items()), values)
-        self.assertEqual({key: type(value) for key, value in one.items()}, {key: type(value) for key, value in values.items()})
+        self.assertEqual(
+            {key: type(value) for key, value in one.items()}, {key: type(value) for key, value in values.items()}
+        )
         self.assertEqual((set(one), len(one), "text" in one, "other" in one), (set(values), len(values), True, False))
         self.assertEqual(sorted(map(repr, one.values())), sorted(map(repr, values.values())))
         with self.assertRaises(KeyError) as caught:
@@ -83,7 +116,10 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual(str(caught.exception), "'other'")
         self.assertRaises(KeyError, one.pop, "other")
         self.assertRaises(KeyError, one.__delitem__, "other")
-        self.assertEqual((one.pop("other", 5), one.pop("text"), one.setdefault("text", 1), one.setdefault("text", 2)), (5, "grün", 1, 1))
+        self.assertEqual(
+            (one.pop("other", 5), one.pop("text"), one.setdefault("text", 1), one.setdefault("text", 2)),
+            (5, "grün", 1, 1),
+        )
         del one["text"]
         self.assertIn(one.popitem()[0], values)
         one.clear()
@@ -98,9 +134,16 @@ class Dictionaries(unittest.TestCase):
         one |= {"a": 1, "b": [2]}
         self.assertIs(one, same)
         self.assertTrue(one)
-        self.assertEqual((one == {"a": 1, "b": [2]}, {"a": 1} == one, one == self.grid.dict("one"), one != 5), (True, False, True, True))
-        for found, expected in ((one.copy(), {"a": 1, "b": [2]}), (one | {"a": 3}, {"a": 3, "b": [2]}), ({"a": 3, "c": 4} | one, {"a": 1, "b": [2], "c": 4}),
-                                (one.fromkeys("xy", 0), {"x": 0, "y": 0})):
+        self.assertEqual(
+            (one == {"a": 1, "b": [2]}, {"a": 1} == one, one == self.grid.dict("one"), one != 5),
+            (True, False, True, True),
+        )
+        for found, expected in (
+            (one.copy(), {"a": 1, "b": [2]}),
+            (one | {"a": 3}, {"a": 3, "b": [2]}),
+            ({"a": 3, "c": 4} | one, {"a": 1, "b": [2], "c": 4}),
+            (one.fromkeys("xy", 0), {"x": 0, "y": 0}),
+        ):
             self.assertEqual((type(found), found), (dict, expected))
         self.assertEqual({name for name in dir(dict) if not hasattr(one, name)}, set())
         self.assertIn(one, {one})
@@ -121,11 +164,23 @@ class Dictionaries(unittest.TestCase):
         one = self.grid.dict("one")
         one["text"] = "x"
         one["most"] = (1 << 63) - 1
-        for call in (lambda: one.get(5), lambda: one.put("x", object()), lambda: one.add("text", 1), lambda: one.add("n", "1")):
+        for call in (
+            lambda: one.get(5),
+            lambda: one.put("x", object()),
+            lambda: one.add("text", 1),
+            lambda: one.add("n", "1"),
+        ):
             self.assertRaises(TypeError, call)
-        for call in (lambda: one.put("x", 1 << 63), lambda: one.put("x", "x" * ((1 << 20) + 1)), lambda: one.put("", 1), lambda: one.add("most", 1),
-                     lambda: one.put("x", 1, expire=0), lambda: self.grid.dict("no names"), lambda: self.grid.dict("one", "1 mile"),
-                     lambda: self.grid.dict("two", 1 << 16)):
+        for call in (
+            lambda: one.put("x", 1 << 63),
+            lambda: one.put("x", "x" * ((1 << 20) + 1)),
+            lambda: one.put("", 1),
+            lambda: one.add("most", 1),
+            lambda: one.put("x", 1, expire=0),
+            lambda: self.grid.dict("no names"),
+            lambda: self.grid.dict("one", "1 mile"),
+            lambda: self.grid.dict("two", 1 << 16),
+        ):
             self.assertRaises(mcomp.InvalidArgument, call)
         self.assertRaises(mcomp.FailedPrecondition, self.grid.cache("one").get, "x")
         self.assertEqual(dict(one.items()), {"text": "x", "most": (1 << 63) - 1})
@@ -150,14 +205,16 @@ class Dictionaries(unittest.TestCase):
         for number in range(2500):
             one[str(number)] = "x" * 1000
         self.assertEqual(set(one), set(map(str, range(2500))))
-        self.assertEqual(self.grid.region("dict/one").info.length, 54 * 65536)  # grows by half each time: 16, 24, 36, 54 blocks
+        # grows by half each time: 16, 24, 36, 54 blocks
+        self.assertEqual(self.grid.region("dict/one").info.length, 54 * 65536)
         with self.assertRaisesRegex(mcomp.ResourceExhausted, "one is full"):
             for number in range(5000):
                 one[f"more {number}"] = "x" * 1000
         self.assertIn("2499", one)
 
     def test_does_not_grow_onto_the_next_node(self) -> None:
-        """A dictionary stays on its node, even if its region was created without a node and the next node has free space."""
+        """A dictionary stays on its node, even if its region was created without a node and the next node has free
+        space."""
         self.check_stays_on_one_node("off", "on another node")
 
     def test_does_not_migrate_across_a_node_border(self) -> None:
@@ -182,7 +239,8 @@ class Dictionaries(unittest.TestCase):
         self.open(segment_size=4 * MIB)
         old, values = self.real, {str(number): number for number in range(100)}
         self.grid.dict("one", 2 * MIB).update(values)
-        self.assertEqual(self.grid.region("dict/one").info.address, 4 * MIB)  # at this address it would span two nodes of the new grid
+        # at this address it would span two nodes of the new grid
+        self.assertEqual(self.grid.region("dict/one").info.address, 4 * MIB)
         old.mcomp("save", 0, "all", old.path("whole"))
         self.open(nodes=3, segment_size=5 * MIB)
         self.real.mcomp("load", old.path("whole"), 0)
@@ -198,11 +256,15 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual(dict(one.items()), {"bo": 2})
 
     def test_writes_follow_a_moved_dictionary(self) -> None:
-        """Another client drops, replaces or grows the region. A client that missed this would retry until its timeout."""
+        """Another client drops, replaces or grows the region. A client that missed this would retry until its
+        timeout."""
         self.open()
         one, other = self.grid.dict("one"), self.grid.dict("one", "1MiB")
-        for change in (lambda: self.grid.drop_region("dict/one"), lambda: (self.grid.drop_region("dict/one"), other.get("ana")),
-                       lambda: self.grid.grow_region("dict/one", 2 * len(self.grid.region("dict/one")))):
+        for change in (
+            lambda: self.grid.drop_region("dict/one"),
+            lambda: (self.grid.drop_region("dict/one"), other.get("ana")),
+            lambda: self.grid.grow_region("dict/one", 2 * len(self.grid.region("dict/one"))),
+        ):
             other["ana"] = one["ana"] = 1
             change()
             self.assertTrue(one.put("bo", 2))
@@ -217,6 +279,7 @@ class Dictionaries(unittest.TestCase):
                 visits = grid.dict("visits")
                 sums = [visits.add("n") for _ in range(100)]
                 return max(sums)
+
         with ThreadPoolExecutor(8) as pool:
             self.assertEqual(max(pool.map(count, range(8))), 800)
         self.assertEqual(len(self.grid.regions()), 1)
@@ -230,6 +293,7 @@ class Dictionaries(unittest.TestCase):
         def fill(part: int) -> None:
             for number in range(1000):
                 one[f"{part} {number}"] = "x" * 1000
+
         with ThreadPoolExecutor(4) as pool:
             filling = [pool.submit(fill, part) for part in range(4)]
             while not all(part.done() for part in filling):
@@ -248,6 +312,7 @@ class Dictionaries(unittest.TestCase):
         def count(_: int) -> None:
             for _ in range(300):
                 visits.add("n")
+
         with ThreadPoolExecutor(4) as pool:
             counting = [pool.submit(count, number) for number in range(4)]
             for part in range(1, 5):
@@ -297,11 +362,15 @@ class Dictionaries(unittest.TestCase):
                 self.assertEqual([bool(await logins.allow("ana")) for _ in range(4)], [True, True, True, False])
                 self.assertTrue(await one.put("ana", [1], expire=1e6, if_absent=True))
                 self.assertFalse(await one.put("ana", [2], if_absent=True))
-                self.assertEqual((await one.renew("ana"), await one.setdefault("bo", 3), await one.get("cy", 4), await one.count()), ([1], 3, 4, 3))
+                self.assertEqual(
+                    (await one.renew("ana"), await one.setdefault("bo", 3), await one.get("cy", 4), await one.count()),
+                    ([1], 3, 4, 3),
+                )
                 self.assertEqual({key: value async for key, value in one.items()}, {"n": 50, "ana": [1], "bo": 3})
                 self.assertEqual((await one.pop("bo"), await one.remove("bo")), (3, False))
                 await one.clear()
                 self.assertEqual(await one.count(), 0)
+
         asyncio.run(run())
 
     def test_strict_limiter_blocks_until_the_period_ends(self) -> None:
@@ -315,6 +384,7 @@ class Dictionaries(unittest.TestCase):
                 limiter = grid.limiter("logins", 3, per=1e6, strict=strict)
                 await limiter.allow(f"{strict}", 3)
                 return (await limiter.allow(f"{strict}")).retry_after
+
         self.assertGreater(asyncio.run(retry_after(strict=True)), 0.9e6)
         self.assertLess(asyncio.run(retry_after(strict=False)), 0.4e6)
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Concurrent calls share the work of opening, creating and growing a structure. The tests count requests."""
+
 import asyncio
 import collections
 import concurrent.futures
@@ -43,14 +44,20 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
 
     async def asyncSetUp(self):
         asyncio.get_running_loop().set_debug(False)
-        self.enterContext(mock.patch.object(single_flight, "STALL_S", math.inf))  # a slow machine must not change the counts
+        # a slow machine must not change the counts
+        self.enterContext(mock.patch.object(single_flight, "STALL_S", math.inf))
         self.counter = Counter()
         self.grid = await self.enterAsyncContext(aio.Grid(self.real.config, hooks=[self.counter], **OPTIONS))
         self.blocking = self.enterContext(mcomp.Grid(self.real.config, hooks=[self.counter], max_sessions=4, **OPTIONS))
 
     async def test_tasks_create_once(self):
         queue, entries, log = self.grid.jobs("one"), self.grid.dict("one"), self.grid.log("one")
-        for call in (queue.put, lambda _: entries.add("n"), log.append, lambda number: self.grid.jobs("handles").put(number)):
+        for call in (
+            queue.put,
+            lambda _: entries.add("n"),
+            log.append,
+            lambda number: self.grid.jobs("handles").put(number),
+        ):
             results = await asyncio.gather(*map(call, range(CALLS)))
             self.assertEqual(len(set(results)), CALLS)
             self.assertEqual(self.counter.take()["open_part"], OPENS_TO_CREATE)
@@ -66,16 +73,19 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
         def add(_):
             barrier.wait(PATIENCE_S)
             return entries.add("n")
+
         with concurrent.futures.ThreadPoolExecutor(CALLS) as pool:
             self.assertEqual(sorted(pool.map(add, range(CALLS))), list(range(1, CALLS + 1)))
-        self.assertLess(self.counter.take()["open_part"], CALLS)  # a thread that arrives just as the first open ends opens again
+        # a thread that arrives just as the first open ends opens again
+        self.assertLess(self.counter.take()["open_part"], CALLS)
 
     async def test_different_structures_are_created_in_turn(self):
         await asyncio.gather(*(self.grid.jobs(f"many{number}", MIB).put(0) for number in range(10)))
         self.assertEqual(self.counter.take()["transaction"], 10)
 
     async def test_reopens_once(self):
-        """It has its own node, where the end of the migration may still start new epochs. Each of them repeats a request."""
+        """It has its own node, where the end of the migration may still start new epochs. Each of them repeats a
+        request."""
         with real.Grid(nodes=1, segment_size="32MiB") as own, mcomp.Grid(own.config, **OPTIONS) as admin:
             async with aio.Grid(own.config, hooks=[self.counter], **OPTIONS) as grid:
                 entries = grid.dict("moved", MIB)
@@ -89,7 +99,8 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(await entries.get("n"), CALLS + 1)
 
     async def test_grows_once(self):
-        with real.Grid(nodes=1, segment_size="16MiB", migration="off") as fixed:  # so that the client has to grow the region
+        # so that the client has to grow the region
+        with real.Grid(nodes=1, segment_size="16MiB", migration="off") as fixed:
             async with aio.Grid(fixed.config, **OPTIONS) as grid:
                 entries = grid.dict("full", MIB)
                 await entries.put("first", 0)
@@ -101,7 +112,9 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
 
     async def test_handles_with_other_options_are_checked(self):
         self.blocking.dict("plain")["key"] = 1
-        results = await asyncio.gather(*(kind("plain").get("key") for kind in (self.grid.dict, self.grid.cache) * 2), return_exceptions=True)
+        results = await asyncio.gather(
+            *(kind("plain").get("key") for kind in (self.grid.dict, self.grid.cache) * 2), return_exceptions=True
+        )
         self.assertEqual([type(one) for one in results], [int, mcomp.FailedPrecondition] * 2)
         self.assertIsNot(results[1], results[3])
 
@@ -129,7 +142,10 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
         steps = queue._steps.get_layout()
         self.addCleanup(steps.close)
         next(steps)
-        with mock.patch.object(single_flight, "STALL_S", 0.05), mock.patch.object(single_flight, "WAIT_FRACTION", math.inf):
+        with (
+            mock.patch.object(single_flight, "STALL_S", 0.05),
+            mock.patch.object(single_flight, "WAIT_FRACTION", math.inf),
+        ):
             await asyncio.wait_for(queue.put(0), PATIENCE_S)
         self.assertEqual((await queue.counts()).waiting, 1)
 
@@ -146,7 +162,10 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
 
     def test_creation_reads_only_written_memory(self):
         """Processes share nothing, so it must be cheap for each to check that the memory is unused."""
-        with real.Grid(nodes=1, segment_size="64MiB") as empty, mcomp.Grid(empty.config, hooks=[self.counter], **OPTIONS) as grid:
+        with (
+            real.Grid(nodes=1, segment_size="64MiB") as empty,
+            mcomp.Grid(empty.config, hooks=[self.counter], **OPTIONS) as grid,
+        ):
             grid.write(9 * MIB + 5, b"no region")
             self.assertGreater(grid.create_region("large", 16 * MIB).info.address, 9 * MIB)
             self.counter.take()

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Python's own conventions: timedelta, sizes with units, serializers, and handles in multiprocessing."""
+
 import asyncio
 import concurrent.futures
 import copy
@@ -54,7 +55,10 @@ class Habits(unittest.TestCase):
         entries.renew("renew", 5 * HOUR)
         entries.modify("modify", lambda _: 1, expire=6 * HOUR)
         self.grid.transaction().put(entries, "txn", 1, expire=7 * HOUR).commit(timeout=PATIENCE)
-        self.assertEqual([round(entries.ttl(key) / 3600) for key in ("default", "put", "add", "many", "renew", "modify", "txn")], [1, 2, 3, 4, 5, 6, 7])
+        self.assertEqual(
+            [round(entries.ttl(key) / 3600) for key in ("default", "put", "add", "many", "renew", "modify", "txn")],
+            [1, 2, 3, 4, 5, 6, 7],
+        )
         self.assertRaises(mcomp.InvalidArgument, entries.put, "key", 1, expire=timedelta(0))
         limiter = self.grid.limiter("hourly", 1, per=HOUR)
         self.assertEqual([round(limiter.allow("key").retry_after / 3600) for _ in range(2)], [0, 1])
@@ -77,6 +81,7 @@ class Habits(unittest.TestCase):
                 async with region.watch() as watch, grid.lock("timed", lease=timedelta(seconds=30), timeout=PATIENCE):
                     self.assertIs((await watch.next(timeout=PATIENCE)).kind, mcomp.ChangeKind.BEGIN)
                 self.assertEqual(len(region), 1000)
+
         asyncio.run(main())
 
     def test_sizes(self):
@@ -95,7 +100,9 @@ class Habits(unittest.TestCase):
         self.assertEqual((entries.setdefault("new", DAY), entries.add("count", 2)), (DAY, 2))
         expected = {"one": DAY, "two": {1, 2}, "long": [DAY, "x" * 5000], "txn": (1, 2), "new": DAY, "count": 2}
         self.assertEqual((entries.copy(), entries.get_many(expected)), (expected, expected))
-        self.assertEqual((entries["one"], entries.entry("one").value, entries.renew("one"), entries.pop("new")), (DAY,) * 4)
+        self.assertEqual(
+            (entries["one"], entries.entry("one").value, entries.renew("one"), entries.pop("new")), (DAY,) * 4
+        )
         self.assertEqual(raw["one"], pickle.dumps(DAY))  # nothing is unpickled unless that was requested
         self.assertRaises(TypeError, raw.put, "one", DAY)
         self.grid.dict("pickled", serializer=json)["text"] = [1]
@@ -115,12 +122,18 @@ class Habits(unittest.TestCase):
 
     def test_a_worker_process_connects_once(self):
         grid = self.grid
-        entries, limiter, queue = grid.dict("shared", serializer=pickle), grid.limiter("shared-limit", 10, per=100 * HOUR), grid.jobs("shared")
+        entries, limiter, queue = (
+            grid.dict("shared", serializer=pickle),
+            grid.limiter("shared-limit", 10, per=100 * HOUR),
+            grid.jobs("shared"),
+        )
         log, region = grid.log("shared", serializer=pickle), grid.create_region("shared", 8)
         entries["day"] = DAY
         for start in ("fork", "spawn"):
             with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context(start)) as pool:
-                first, *later = (pool.submit(use_structures, grid, entries, limiter, queue, log, region).result() for _ in range(3))
+                first, *later = (
+                    pool.submit(use_structures, grid, entries, limiter, queue, log, region).result() for _ in range(3)
+                )
             self.assertTrue(first - open_sockets())
             self.assertEqual(later, [first, first])
         self.assertEqual(entries, {"tasks": 6, "day": DAY + timedelta(days=6)})
@@ -130,10 +143,13 @@ class Habits(unittest.TestCase):
     def test_asyncio_handles_are_pickled(self):
         async def main():
             grid = mcomp.aio.Grid(self.real.config, timeout=PATIENCE)
-            grid, entries, limiter, log = pickle.loads(pickle.dumps((grid, grid.dict("aio", serializer=pickle), grid.limiter("aio-limit", 1), grid.log("aio"))))
+            grid, entries, limiter, log = pickle.loads(
+                pickle.dumps((grid, grid.dict("aio", serializer=pickle), grid.limiter("aio-limit", 1), grid.log("aio")))
+            )
             async with grid:
                 await entries.put("day", DAY)
                 return await entries.get("day"), (await limiter.allow("key")).allowed, await log.append(1)
+
         self.assertEqual(asyncio.run(main()), (DAY, True, 1))
 
     def test_a_lock_is_never_copied(self):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Hooks and the logger observe a grid's calls and connections, and cannot disturb them."""
+
 from __future__ import annotations
 
 import asyncio
@@ -68,18 +69,31 @@ class Hooks(unittest.TestCase):
                         assert_answered(caught.exception)
                 self.assertIsInstance(caught.exception, mcomp.Unavailable)
                 self.assertIn("node 1 (127.0.0.1:", logs.output[0])
+
             with_short_timeout(self, fail)
             self.real.start(1)
-        self.assertEqual([one for one in hook.events if one[0] not in ("made", "lost")][:8], [
-            ("write", [(K - 1, 2)], None, None), ("read", [(K, 2)], 1, None), ("fetch_add", [(8, 8)], 0, None), ("multi", [(K, 1)], 1, None),
-            ("transaction", [(8, 8)], 0, None), ("transaction", [(8, 8)], 0, "CompareFailed"), ("status", [], None, None),
-            ("read", [(K, 1)], 1, "Unavailable")])
-        self.assertEqual({one for one in hook.events if one[0] in ("made", "lost")}, {("made", 0), ("made", 1), ("lost", 1)})
+        self.assertEqual(
+            [one for one in hook.events if one[0] not in ("made", "lost")][:8],
+            [
+                ("write", [(K - 1, 2)], None, None),
+                ("read", [(K, 2)], 1, None),
+                ("fetch_add", [(8, 8)], 0, None),
+                ("multi", [(K, 1)], 1, None),
+                ("transaction", [(8, 8)], 0, None),
+                ("transaction", [(8, 8)], 0, "CompareFailed"),
+                ("status", [], None, None),
+                ("read", [(K, 1)], 1, "Unavailable"),
+            ],
+        )
+        self.assertEqual(
+            {one for one in hook.events if one[0] in ("made", "lost")}, {("made", 0), ("made", 1), ("lost", 1)}
+        )
 
     def test_global_hook_with_asyncio(self) -> None:
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S) as grid:
                 await asyncio.gather(grid.write(0, b"x"), grid.read(K, 1))
+
         hook = Recorder()
         mcomp.hooks.append(hook)
         self.addCleanup(mcomp.hooks.clear)
@@ -87,7 +101,10 @@ class Hooks(unittest.TestCase):
         self.assertEqual(sorted(one[0] for one in hook.events), ["made", "made", "read", "write"])
 
     def test_hook_exception_is_logged(self) -> None:
-        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[FailingHook()]) as grid, self.assertLogs("mcomp", "ERROR") as logs:
+        with (
+            mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[FailingHook()]) as grid,
+            self.assertLogs("mcomp", "ERROR") as logs,
+        ):
             grid.write(0, b"hello")
             self.assertEqual(grid.read(0, 5), b"hello")
             self.assertEqual(len(logs.output), 4)
@@ -96,7 +113,10 @@ class Hooks(unittest.TestCase):
     def test_pickled_grid_omits_hooks(self) -> None:
         hook = Recorder()
         hook.events.append(lambda: None)  # makes the hook unpicklable
-        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid, pickle.loads(pickle.dumps(grid)) as other:
+        with (
+            mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid,
+            pickle.loads(pickle.dumps(grid)) as other,
+        ):
             self.assertEqual(other.read(0, 0), b"")
         self.assertEqual(len(hook.events), 1)
 

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An exception from a signal handler, such as Ctrl-C or an alarm, may arrive at any point of a call. It must not leak a session, connection, lane, line lock
-or task. Python handles signals on function entry and after a C function returns, so the tests raise at each such point in turn."""
+"""An exception from a signal handler, such as Ctrl-C or an alarm, may arrive at any point of a call. It must not leak a
+session, connection, lane, line lock or task. Python handles signals on function entry and after a C function returns,
+so the tests raise at each such point in turn."""
+
 import asyncio
 import itertools
 import logging
@@ -41,7 +43,8 @@ class Interrupted(BaseException):
 
 
 class Interrupt:
-    """Context manager that raises Interrupted at the given interrupt point, counted from 0. `over` is true if the block had fewer points."""
+    """Context manager that raises Interrupted at the given interrupt point, counted from 0. `over` is true if the block
+    had fewer points."""
 
     def __init__(self, point):
         self.left = point
@@ -52,7 +55,11 @@ class Interrupt:
 
     def __call__(self, frame, event, _):
         code = frame.f_code
-        if event in ("call", "c_return") and code.co_filename.startswith(PACKAGE_PREFIX) and code.co_name not in ("__del__", "<genexpr>"):
+        if (
+            event in ("call", "c_return")
+            and code.co_filename.startswith(PACKAGE_PREFIX)
+            and code.co_name not in ("__del__", "<genexpr>")
+        ):
             self.left -= 1
             if self.left < 0:
                 sys.setprofile(None)
@@ -74,12 +81,15 @@ class Interrupts(unittest.TestCase):
     def check_servers(self, grid):
         """Checks that interrupted calls left no connections, sessions or partial transactions."""
         wait_until(lambda: grid.status(0).connections <= 3, what="the end of old connections")
-        wait_until(lambda: grid.status(0).sessions <= 2, what="the release of their sessions")  # a session is released 5 s after its connection broke
-        self.assertEqual(int.from_bytes(grid.read(64, 8), "little") + int.from_bytes(grid.read(K + 64, 8), "little"), 1 << 64)
+        # a session is released 5 s after its connection broke
+        wait_until(lambda: grid.status(0).sessions <= 2, what="the release of their sessions")
+        self.assertEqual(
+            int.from_bytes(grid.read(64, 8), "little") + int.from_bytes(grid.read(K + 64, 8), "little"), 1 << 64
+        )
 
     def interrupt(self, call, first):
-        """Interrupts the call at each point, and checks that the next call works. Scaled-down runs use every third point, starting at `first`, so that
-        similar calls cover the others."""
+        """Interrupts the call at each point, and checks that the next call works. Scaled-down runs use every third
+        point, starting at `first`, so that similar calls cover the others."""
         call()
         step = 1 if case.scale(100) == 100 else 3
         for point in itertools.count(first % step, step):
@@ -98,7 +108,8 @@ class Interrupts(unittest.TestCase):
         self.check_servers(grid)
 
     def test_next_transaction_is_executed(self):
-        """The transaction after an interrupted one must get a new id, because a node does not execute the same id twice."""
+        """The transaction after an interrupted one must get a new id, because a node does not execute the same id
+        twice."""
         grid = self.enterContext(mcomp.Grid(self.real.config, max_sessions=1, timeout=PATIENCE_S))
         for point in itertools.count():
             with Interrupt(point) as interrupt:
@@ -122,10 +133,12 @@ class Interrupts(unittest.TestCase):
                 await call(grid)
             except mcomp.Unavailable as error:
                 self.assertIn("signal handler", str(error))
+
         return loop, grid, run_call
 
     def test_asyncio_calls(self):
-        """If the exception hits one of the client's callbacks in the loop, the call fails as not done or of unknown outcome."""
+        """If the exception hits one of the client's callbacks in the loop, the call fails as not done or of unknown
+        outcome."""
         loop, grid, run_call = self.event_loop()
         for number, (name, call) in enumerate(CALLS.items()):
             with self.subTest(name):

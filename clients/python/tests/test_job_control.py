@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Errors of failed jobs, backoff, keys, lookups and periodic jobs. The shared scenarios cover the plain cases, also with asyncio."""
+"""Errors of failed jobs, backoff, keys, lookups and periodic jobs. The shared scenarios cover the plain cases, also
+with asyncio."""
+
 import asyncio
 import logging
 import pickle
@@ -32,8 +34,15 @@ class Arguments(unittest.TestCase):
         class Unprintable(Exception):
             def __str__(self):
                 raise RuntimeError
-        for error, expected in ((None, ""), (KeyError("k"), "KeyError: 'k'"), (Unprintable(), "Unprintable"), ("\udcff", "\\udcff"),
-                                ("a" + "€" * 1000, "a" + "€" * 333), ("€" * 1000, "€" * 333)):
+
+        for error, expected in (
+            (None, ""),
+            (KeyError("k"), "KeyError: 'k'"),
+            (Unprintable(), "Unprintable"),
+            ("\udcff", "\\udcff"),
+            ("a" + "€" * 1000, "a" + "€" * 333),
+            ("€" * 1000, "€" * 333),
+        ):
             self.assertEqual(encode_error(error).decode(), expected)
         self.assertRaises(TypeError, encode_error, 5)
 
@@ -54,7 +63,10 @@ class JobControl(unittest.TestCase):
         with self.assertLogs("mcomp", logging.ERROR), self.work.take():
             raise ValueError("no such user")
         for job in (self.work.get(number), self.work.get("k"), self.work.get(b"k"), *self.work.failed()):
-            self.assertEqual((job.queue, job.number, job.state, job.key, job.error), ("work", number, "failed", "k", "ValueError: no such user"))
+            self.assertEqual(
+                (job.queue, job.number, job.state, job.key, job.error),
+                ("work", number, "failed", "k", "ValueError: no such user"),
+            )
             self.assertGreater(job.failed_at, 0)
         self.assertTrue(job.retry())
         job = self.work.get(number)
@@ -80,7 +92,13 @@ class JobControl(unittest.TestCase):
 
     def test_keys_and_errors_in_transactions(self):
         first = self.work.put("first", key="k")
-        steps = self.grid.transaction().put(self.work, "second", key="k").put(self.work, "third", key="other", delay=timedelta(days=1)).commit().steps
+        steps = (
+            self.grid.transaction()
+            .put(self.work, "second", key="k")
+            .put(self.work, "third", key="other", delay=timedelta(days=1))
+            .commit()
+            .steps
+        )
         self.assertEqual((steps[0], self.work.get(steps[1]).data, self.work.counts()), (first, "third", (1, 1, 0, 0)))
         self.grid.transaction().retry(self.work.take(), error=OSError("disk")).commit()
         self.assertEqual(self.work.get(first).error, "OSError: disk")
@@ -93,7 +111,9 @@ class JobControl(unittest.TestCase):
             page, cursor = self.work.failed_page(7, cursor)
             self.assertLessEqual(len(page), 7)
             jobs += page
-        self.assertEqual(sorted((job.data, job.error) for job in jobs), [(number, f"error {number}") for number in range(250)])
+        self.assertEqual(
+            sorted((job.data, job.error) for job in jobs), [(number, f"error {number}") for number in range(250)]
+        )
         change_batch, removed = QueueOps._change_batch, []
 
         def interfere(steps, kind, batch):
@@ -103,25 +123,51 @@ class JobControl(unittest.TestCase):
             while job := self.work.take():
                 job.retry()
             return count
+
         with mock.patch.object(QueueOps, "_change_batch", interfere):
             self.assertEqual((self.work.retry_failed(), removed), (247, [True] * 3))
         self.assertEqual((self.work.remove_failed(), self.work.counts()), (247, (0, 0, 0, 0)))
 
     def test_bad_arguments_are_refused(self):
         work = self.work
-        for error, calls in ((mcomp.InvalidArgument, (lambda: work.put(1, key=""), lambda: work.get(0), lambda: work.cancel(-1), lambda: work.failed_page(0),
-                                                      lambda: work.failed_page(1, -1), lambda: work.schedule("k", 1, 0), lambda: work.put_periodic("k", 1, -1),
-                                                      self.grid.worker, lambda: self.grid.worker(work, grace=-1))),
-                             (TypeError, (lambda: work.put(1, key=5), lambda: work.put_unique(None, 1), lambda: work.get(True), lambda: work.get(None),
-                                          lambda: work.schedule("k", {1}, 1), lambda: self.grid.worker(["a", "b"]),
-                                          lambda: self.grid.worker(work).run(asyncio.sleep)))):
+        for error, calls in (
+            (
+                mcomp.InvalidArgument,
+                (
+                    lambda: work.put(1, key=""),
+                    lambda: work.get(0),
+                    lambda: work.cancel(-1),
+                    lambda: work.failed_page(0),
+                    lambda: work.failed_page(1, -1),
+                    lambda: work.schedule("k", 1, 0),
+                    lambda: work.put_periodic("k", 1, -1),
+                    self.grid.worker,
+                    lambda: self.grid.worker(work, grace=-1),
+                ),
+            ),
+            (
+                TypeError,
+                (
+                    lambda: work.put(1, key=5),
+                    lambda: work.put_unique(None, 1),
+                    lambda: work.get(True),
+                    lambda: work.get(None),
+                    lambda: work.schedule("k", {1}, 1),
+                    lambda: self.grid.worker(["a", "b"]),
+                    lambda: self.grid.worker(work).run(asyncio.sleep),
+                ),
+            ),
+        ):
             for index, call in enumerate(calls):
                 with self.subTest(index):
                     self.assertRaises(error, call)
 
     def test_schedules_survive_an_outage(self):
         async def main(other):
-            async with aio.Grid(self.real.config, timeout=0.5) as grid, grid.jobs("async").schedule("k", 1, 0.05) as schedule:
+            async with (
+                aio.Grid(self.real.config, timeout=0.5) as grid,
+                grid.jobs("async").schedule("k", 1, 0.05) as schedule,
+            ):
                 await asyncio.to_thread(observe, (other, schedule))
 
         def wait_for_jobs():
@@ -134,6 +180,7 @@ class JobControl(unittest.TestCase):
             wait_until(lambda: all(schedule._waiting.had_outage for schedule in schedules))
             self.real.start()
             wait_for_jobs()
+
         self.work.counts()
         self.grid.jobs("async").counts()
         with mcomp.Grid(self.real.config, timeout=0.5) as grid:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Jobs across events in a worker's life: exit, fork, cancellation, interrupts, a blocked event loop, and outages."""
+
 from __future__ import annotations
 
 import asyncio
@@ -63,13 +64,21 @@ CRASHES = (
 
 def is_take_sent() -> bool:
     """Returns whether a take of this process has been encoded for sending."""
-    return any(lease.plan and lease.plan.name for renewer in list(_leases._state.renewers.values()) for lease in list(renewer.leases))
+    return any(
+        lease.plan and lease.plan.name
+        for renewer in list(_leases._state.renewers.values())
+        for lease in list(renewer.leases)
+    )
 
 
 class Workers(unittest.TestCase):
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(nodes=1, segment_size=32 * MIB))
-        self.options: dict[str, Any] = {"config": self.real.config, "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
+        self.options: dict[str, Any] = {
+            "config": self.real.config,
+            "timeout": PATIENCE_S,
+            "connect_timeout": PATIENCE_S,
+        }
         self.grid = self.enterContext(mcomp.Grid(**self.options))
         self.work = self.grid.jobs("work", lease=DAY_S)
         self.work.counts()
@@ -86,15 +95,22 @@ class Workers(unittest.TestCase):
         return job.attempts
 
     def run_program(self, text: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([sys.executable, "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)], capture_output=True, text=True, check=False,
-                              env={**os.environ, "PYTHONPATH": str(support.PACKAGE)})
+        return subprocess.run(
+            [sys.executable, "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)],
+            capture_output=True,
+            text=True,
+            check=False,
+            env={**os.environ, "PYTHONPATH": str(support.PACKAGE)},
+        )
 
     def test_exit_returns_the_job_unused(self) -> None:
         for how, text in EXITS.items():
             with self.subTest(how):
                 self.work.put(how)
                 done = self.run_program(text)
-                self.assertEqual((done.returncode, done.stderr, self.work.counts()), (143 if "143" in text else 0, "", (1, 0, 0, 0)))
+                self.assertEqual(
+                    (done.returncode, done.stderr, self.work.counts()), (143 if "143" in text else 0, "", (1, 0, 0, 0))
+                )
                 self.assertEqual(self.finish_next(), 1)
 
     def test_a_crash_counts_as_an_attempt(self) -> None:
@@ -106,7 +122,9 @@ class Workers(unittest.TestCase):
 
     def test_a_grid_that_outlives_the_module_sys_closes_quietly(self) -> None:
         self.work.put("x")
-        done = self.run_program("grid = mcomp.Grid(**OPTIONS)\njob = take(grid)\nsys.excepthook = lambda *_: None\n1 / 0")
+        done = self.run_program(
+            "grid = mcomp.Grid(**OPTIONS)\njob = take(grid)\nsys.excepthook = lambda *_: None\n1 / 0"
+        )
         self.assertEqual((done.returncode, done.stderr), (1, ""))
 
     def test_a_forked_child_leaves_the_job_and_the_lock_to_its_parent(self) -> None:
@@ -168,11 +186,12 @@ class Workers(unittest.TestCase):
             for _ in range(turns):
                 await asyncio.sleep(0)
             waiting.cancel()
-            job, = await asyncio.gather(waiting, return_exceptions=True)
+            (job,) = await asyncio.gather(waiting, return_exceptions=True)
             if close or not isinstance(job, asyncio.CancelledError):
                 await grid.close()
             self.assertEqual(self.finish_next(), 1)
             await grid.close()
+
         for turns, close in itertools.product(range(5), (False, True)):
             asyncio.run(cancel(turns, close))
 
@@ -185,6 +204,7 @@ class Workers(unittest.TestCase):
         async def main() -> None:
             async with aio.Grid(**self.options) as grid:
                 await asyncio.gather(work(grid.jobs("work", lease=DAY_S)), return_exceptions=True)
+
         self.work.put("x")
         asyncio.run(main())
         wait_until(lambda: self.work.counts() == (0, 0, 0, 0))
@@ -194,10 +214,15 @@ class Workers(unittest.TestCase):
             points = itertools.count()
 
             def trace(frame: Any, event: str, _: Any) -> None:
-                is_ours = frame.f_code.co_filename.startswith(str(support.PACKAGE / "mcomp")) and frame.f_code.co_name != "<genexpr>"
+                is_ours = (
+                    frame.f_code.co_filename.startswith(str(support.PACKAGE / "mcomp"))
+                    and frame.f_code.co_name != "<genexpr>"
+                )
                 if event in ("call", "c_return") and is_ours and next(points) == point:
                     raise KeyboardInterrupt
+
             return trace
+
         gc.disable()  # otherwise a destructor could be interrupted
         self.addCleanup(gc.enable)
         for wait in (0, PATIENCE_S):
@@ -236,6 +261,7 @@ class Workers(unittest.TestCase):
                 assert job is not None
                 with timing():
                     self.assertEqual((job.attempts, await job.done()), (1, True))
+
         names = map(str, itertools.count())
         with_short_timeout(self, lambda seconds: asyncio.run(block(next(names), seconds, False)), 1)
         with_short_timeout(self, lambda seconds: asyncio.run(block(next(names), seconds, True)), 1)
@@ -269,6 +295,7 @@ class Workers(unittest.TestCase):
         async def read_async() -> Any:
             async with aio.Grid(**options) as grid:
                 return await grid.log("async-events").read().__anext__()
+
         for name in ("busy", "async-busy"):
             self.grid.jobs(name).put("x")
         self.enterContext(mock.patch("mcomp._structures.waits.REQUEST_WAIT_S", 0.1))
@@ -281,13 +308,21 @@ class Workers(unittest.TestCase):
             self.real.kill()
             is_down.set()
             subjects = [f"{prefix}{name}:" for prefix in ("", "async-") for name in ("idle", "busy", "events")]
-            wait_until(lambda: any(one.done() for one in workers + readers) or all(f"/{one}" in str(logs.output) for one in subjects))
+            wait_until(
+                lambda: any(one.done() for one in workers + readers)
+                or all(f"/{one}" in str(logs.output) for one in subjects)
+            )
             self.real.start()
             for prefix in ("", "async-"):
                 self.grid.jobs(prefix + "idle").put("x")
                 self.grid.log(prefix + "events").append("x")
-            self.assertEqual([one.result() for one in workers] + [one.result().data for one in readers], [None] * 4 + ["x"] * 2)
-        self.assertEqual([self.grid.jobs(prefix + name).counts() for prefix in ("", "async-") for name in ("idle", "busy")], [(0, 0, 0, 0)] * 4)
+            self.assertEqual(
+                [one.result() for one in workers] + [one.result().data for one in readers], [None] * 4 + ["x"] * 2
+            )
+        self.assertEqual(
+            [self.grid.jobs(prefix + name).counts() for prefix in ("", "async-") for name in ("idle", "busy")],
+            [(0, 0, 0, 0)] * 4,
+        )
 
     def test_stale_job_does_not_end_a_new_job_with_the_same_number(self) -> None:
         self.work.put("old")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Job queues on a real grid: killed workers and servers, and the examples in the manual."""
+
 from __future__ import annotations
 
 import contextlib
@@ -95,7 +96,9 @@ class Queues(unittest.TestCase):
         self.take(self.grid.jobs("work")).done()
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as other, ThreadPoolExecutor() as pool:
             waiting = pool.submit(lambda: self.take(other.jobs("work")).data)
-            wait_until(lambda: any(client["requests"] for client in json.loads(self.real.mcomp("--json", "clients").stdout)))
+            wait_until(
+                lambda: any(client["requests"] for client in json.loads(self.real.mcomp("--json", "clients").stdout))
+            )
             self.grid.drop_region("jobs/work")
             self.grid.jobs("work").put("new")
             self.assertEqual(waiting.result(PATIENCE_S), "new")
@@ -110,7 +113,7 @@ class Queues(unittest.TestCase):
                 raise ValueError("no such mailbox")
             self.assertIn("no such mailbox", logs.output[0])
         self.assertIsNone(mails.take())
-        failed, = mails.failed()
+        (failed,) = mails.failed()
         self.assertEqual((failed.data, failed.attempts, mails.counts()), ("x", 2, (0, 0, 0, 1)))
         self.assertTrue(failed.retry())
         with self.assertRaises(SystemExit), self.take(mails):
@@ -127,10 +130,16 @@ class Queues(unittest.TestCase):
         mails.put("x")
         print_exception = traceback.print_exception
         # emulates the signature in Python 3.9
-        self.enterContext(mock.patch("traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)))
+        self.enterContext(
+            mock.patch(
+                "traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)
+            )
+        )
         with contextlib.redirect_stderr(io.StringIO()) as printed, self.take(mails):
             raise ValueError("no such mailbox")
-        self.assertRegex(printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox")
+        self.assertRegex(
+            printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox"
+        )
 
     def test_lease_is_renewed_while_the_job_is_held(self) -> None:
         def check(lease: float) -> None:
@@ -141,6 +150,7 @@ class Queues(unittest.TestCase):
             with timing():
                 self.assertIsNone(self.grid.jobs(name).take(3 * lease))
                 self.assertTrue(job.done())
+
         self.open()
         with_short_timeout(self, check, 1)
 
@@ -148,10 +158,16 @@ class Queues(unittest.TestCase):
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
-        options = {"config": str(self.real.config), "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}  # the latter limits the return at exit
+        # the latter limits the return at exit
+        options = {"config": str(self.real.config), "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
         program = f"import mcomp; job = mcomp.Grid(**{options}).jobs('mails', lease=3600).take(); print(job.data)"
-        done = subprocess.run([sys.executable, "-c", program], env={**os.environ, "PYTHONPATH": str(support.PACKAGE)}, capture_output=True, text=True,
-                              check=True)
+        done = subprocess.run(
+            [sys.executable, "-c", program],
+            env={**os.environ, "PYTHONPATH": str(support.PACKAGE)},
+            capture_output=True,
+            text=True,
+            check=True,
+        )
         self.assertEqual((done.stdout, done.stderr), ("x\n", ""))
         self.assertEqual(self.take(mails).attempts, 1)
 
@@ -169,7 +185,8 @@ class Queues(unittest.TestCase):
         for number in range(2000):
             mails.put("x" * 1000)
         self.assertEqual(mails.counts().waiting, 2000)
-        self.assertGreater(self.grid.region("jobs/mails").info.length, 2000 * 1000)  # the exact size depends on randomly seeded hashes
+        # the exact size depends on randomly seeded hashes
+        self.assertGreater(self.grid.region("jobs/mails").info.length, 2000 * 1000)
         for number in range(2000):
             self.assertTrue(self.take(mails).done(), number)
 
@@ -177,8 +194,13 @@ class Queues(unittest.TestCase):
         self.open()
         self.grid.dict("one")["x"] = 1
         mails = self.grid.jobs("mails")
-        for call in (lambda: mails.put("x" * ((1 << 20) + 1)), lambda: mails.put(1, delay=-1), lambda: self.grid.jobs("no names"),
-                     lambda: self.grid.jobs("short", lease=0.5).take(), lambda: self.grid.jobs("many", attempts=10001).put(1)):
+        for call in (
+            lambda: mails.put("x" * ((1 << 20) + 1)),
+            lambda: mails.put(1, delay=-1),
+            lambda: self.grid.jobs("no names"),
+            lambda: self.grid.jobs("short", lease=0.5).take(),
+            lambda: self.grid.jobs("many", attempts=10001).put(1),
+        ):
             self.assertRaises(mcomp.InvalidArgument, call)
 
     def test_asyncio(self) -> None:
@@ -200,14 +222,21 @@ class Queues(unittest.TestCase):
                     break
                 self.assertEqual([job.data for job in await mails.failed()], [2])
                 self.assertEqual(await mails.counts(), (0, 0, 0, 1))
+
         with self.assertLogs("mcomp", logging.ERROR):
             asyncio.run(run())
 
     def run_workers(self, config: str, grid: mcomp.Grid, lose: Callable[[int], None], rounds: int) -> None:
         """Runs three workers. Each round kills one of them and calls lose() to kill a server."""
+
         def start() -> subprocess.Popen[str]:
-            return subprocess.Popen([sys.executable, "-c", WORKER, config, str(PATIENCE_S)], stdout=subprocess.PIPE, text=True,
-                                    env={**os.environ, "PYTHONPATH": str(support.PACKAGE)})
+            return subprocess.Popen(
+                [sys.executable, "-c", WORKER, config, str(PATIENCE_S)],
+                stdout=subprocess.PIPE,
+                text=True,
+                env={**os.environ, "PYTHONPATH": str(support.PACKAGE)},
+            )
+
         work, count = grid.jobs("work"), 100 * rounds
         workers = [start() for _ in range(3)]
         done: Counter[int] = Counter()
@@ -215,6 +244,7 @@ class Queues(unittest.TestCase):
         def kill_worker(worker: subprocess.Popen[str]) -> None:
             worker.kill()
             done.update(map(int, worker.communicate()[0].split()))
+
         for number in range(count):
             work.put(number)
             if number % 100 == 50:
@@ -234,6 +264,7 @@ class Queues(unittest.TestCase):
         def lose(_: int) -> None:
             self.real.kill(0)
             self.real.start(0)
+
         self.run_workers(self.real.config, self.grid, lose, 3)
 
     def test_all_jobs_complete_across_failover(self) -> None:

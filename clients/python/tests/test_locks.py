@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Locks on a real grid, with killed holders and killed servers."""
+
 from __future__ import annotations
 
 import asyncio
@@ -43,6 +44,7 @@ class Locks(unittest.TestCase):
                 with grid.lock(place, lease=30) as lock:
                     seen = int.from_bytes(grid.read(count, 8), "little")
                     grid.transaction().fence(lock).write(count, seen + 1).commit()
+
         threads = [threading.Thread(target=add, args=(grid,), daemon=True) for grid in (self.grid, self.other) * 2]
         for thread in threads:
             thread.start()
@@ -52,11 +54,18 @@ class Locks(unittest.TestCase):
 
     def test_killed_holder_releases_the_lock(self) -> None:
         environment = {**os.environ, "PYTHONPATH": str(support.PACKAGE)}
-        with subprocess.Popen([sys.executable, "-c", HOLD, self.real.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as holder:
+        with subprocess.Popen(
+            [sys.executable, "-c", HOLD, self.real.config],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=environment,
+        ) as holder:
             assert holder.stdout is not None
             number = int(holder.stdout.readline())
             state = self.grid.watch_lock("leader")
-            self.assertEqual(([one.name for one in state.holders], state.number, state.shared), (["first"], number, False))
+            self.assertEqual(
+                ([one.name for one in state.holders], state.number, state.shared), (["first"], number, False)
+            )
             with self.assertRaisesRegex(mcomp.TimedOut, "held by others"):
                 self.grid.election("leader", wait=False)
             holder.kill()
@@ -87,6 +96,7 @@ class Locks(unittest.TestCase):
         def take(number: int, grid: mcomp.Grid) -> None:
             with grid.lock(K + 256):
                 order.append(number)
+
         with self.grid.lock(K + 256, lease=30):
             for number in range(8):
                 grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
@@ -128,6 +138,7 @@ class Locks(unittest.TestCase):
                         self.assertTrue(lock.is_held)
                         return
             raise Late("the holder did not reconnect within a second")
+
         repeat_if_stalled(self, 0.75, attempt)
 
     def test_shorter_lease_renews_all_locks(self) -> None:
@@ -155,6 +166,7 @@ class Locks(unittest.TestCase):
         def take() -> None:
             with self.other.lock("moved") as lock:
                 taken.append(lock.address)
+
         threads = [threading.Thread(target=one, daemon=True) for one in (take, lambda: asyncio.run(wait()))]
         for thread in threads:
             thread.start()
@@ -198,6 +210,7 @@ class Locks(unittest.TestCase):
                 again = await grid.lock(256)
                 self.assertGreater(again.number, lock.number)
                 again.release()
+
         asyncio.run(use())
 
     def test_forked_child_holds_no_locks(self) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Event logs on a real grid: waiting readers, killed servers, and the examples in the manual."""
+
 from __future__ import annotations
 
 import asyncio
@@ -44,7 +45,9 @@ class Logs(unittest.TestCase):
         self.open()
         orders, count = self.grid.log("orders"), 300
         with ThreadPoolExecutor(3) as pool:
-            readers = [pool.submit(lambda: [entry.data for _, entry in zip(range(count), orders.read())]) for _ in range(3)]
+            readers = [
+                pool.submit(lambda: [entry.data for _, entry in zip(range(count), orders.read())]) for _ in range(3)
+            ]
             for number in range(count):
                 orders.append(number)
             self.assertEqual([reader.result() for reader in readers], [list(range(count))] * 3)
@@ -109,8 +112,13 @@ class Logs(unittest.TestCase):
     def test_invalid_use_is_rejected(self) -> None:
         self.open()
         orders = self.grid.log("orders")
-        for call in (lambda: orders.append("x" * 60001), lambda: list(orders.read(-1)), lambda: list(orders.read(wait=-1)), lambda: self.grid.log("no names"),
-                     lambda: self.grid.log("short", 1000)):
+        for call in (
+            lambda: orders.append("x" * 60001),
+            lambda: list(orders.read(-1)),
+            lambda: list(orders.read(wait=-1)),
+            lambda: self.grid.log("no names"),
+            lambda: self.grid.log("short", 1000),
+        ):
             self.assertRaises(mcomp.InvalidArgument, call)
         self.assertRaises(mcomp.OutOfRange, lambda: list(orders.read(3)))
         self.real.mcomp("region", "create", "log/other", MIB)
@@ -136,7 +144,11 @@ class Logs(unittest.TestCase):
     def test_survives_failover(self) -> None:
         """The backup continues the numbering."""
         count = 300
-        with Pairs(nodes=3, segment_size=4 * MIB) as pairs, mcomp.Grid(pairs.config, timeout=PATIENCE_S) as grid, ThreadPoolExecutor(1) as pool:
+        with (
+            Pairs(nodes=3, segment_size=4 * MIB) as pairs,
+            mcomp.Grid(pairs.config, timeout=PATIENCE_S) as grid,
+            ThreadPoolExecutor(1) as pool,
+        ):
             orders = grid.log("orders")
             orders.state()
             node = grid.region("log/orders").info.address // (4 * MIB)
@@ -172,12 +184,14 @@ class Logs(unittest.TestCase):
                         found.append(entry.data)
                         if len(found) == 20:
                             return
+
                 reader = asyncio.create_task(follow())
                 for number in range(20):
                     self.assertEqual(await orders.append(number), number + 1)
                 await reader
                 self.assertEqual((found, (await orders.state()).last), (list(range(20)), 20))
                 self.assertEqual([entry.number async for entry in orders.read(18, wait=0)], [19, 20])
+
         asyncio.run(main())
 
     def test_manual_examples(self) -> None:
@@ -186,7 +200,9 @@ class Logs(unittest.TestCase):
         blocks = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.S)
         self.assertGreaterEqual(len(blocks), 2)
         for block in blocks:
-            code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})").replace("orders.read(", "orders.read(wait=0, ")
+            code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})").replace(
+                "orders.read(", "orders.read(wait=0, "
+            )
             exec(code, namespace)  # pylint: disable=exec-used
             namespace["orders"].append({"who": "bo", "apples": 2})
         self.assertEqual((namespace["seen"]["stock"], namespace["stock"]["apples"]), (2, -5))

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""CPython's own tests of the mapping protocol, run on dictionaries of a grid. Debian has them in libpython3.11-testsuite."""
+"""CPython's own tests of the mapping protocol, run on dictionaries of a grid. Debian has them in
+libpython3.11-testsuite."""
+
 import itertools
 import pickle
 import unittest
@@ -19,13 +21,24 @@ NOT_TEXT = "its keys are not text"
 #: Tests that cannot pass, with the reason. Where BasicTestMappingProtocol has a test of the same name, that one runs.
 EXCLUDED = {
     "TestMappingProtocol": {
-        "test_clear": NOT_TEXT, "test_copy": NOT_TEXT, "test_items": NOT_TEXT, "test_update": NOT_TEXT, "test_values": NOT_TEXT,
+        "test_clear": NOT_TEXT,
+        "test_copy": NOT_TEXT,
+        "test_items": NOT_TEXT,
+        "test_update": NOT_TEXT,
+        "test_values": NOT_TEXT,
         "test_fromkeys": "its keys are not text, and it expects a new instance of the class, which would need a name in the grid",
         "test_popitem": "order matters: two dictionaries must pop their entries in the same order",
-        "test_setdefault": "it changes a returned list in place, but reads return copies"},
+        "test_setdefault": "it changes a returned list in place, but reads return copies",
+    },
     "TestHashMappingProtocol": {
-        "test_eq": NOT_TEXT, "test_getitem": NOT_TEXT, "test_mutatingiteration": NOT_TEXT, "test_pop": NOT_TEXT, "test_repr_deep": NOT_TEXT,
-        "test_repr": "its keys are not text, and repr() shows the name instead of reading all entries"}}
+        "test_eq": NOT_TEXT,
+        "test_getitem": NOT_TEXT,
+        "test_mutatingiteration": NOT_TEXT,
+        "test_pop": NOT_TEXT,
+        "test_repr_deep": NOT_TEXT,
+        "test_repr": "its keys are not text, and repr() shows the name instead of reading all entries",
+    },
+}
 
 
 @unittest.skipUnless(mapping_tests, "needs CPython's test package: scripts/install-deps clients")
@@ -42,6 +55,7 @@ class MappingProtocol(unittest.TestCase):
             made = self.grid.dict(f"d{next(names)}", "1MiB", serializer=serializer)
             made.update(entries)
             return made
+
         adapted = type(base.__name__, (base,), {"type2test": staticmethod(create), **overrides})
         tests = unittest.defaultTestLoader.getTestCaseNames(adapted)
         self.assertLess(set(excluded), set(tests))
@@ -56,7 +70,11 @@ class MappingProtocol(unittest.TestCase):
 
     def test_basic(self):
         """The suite's reference values include a tuple, which JSON would return as a list."""
-        self.run_suite(mapping_tests.BasicTestMappingProtocol, {}, _reference=lambda _: {"1": "2", "key1": "value1", "key2": [1, 2, 3]})
+        self.run_suite(
+            mapping_tests.BasicTestMappingProtocol,
+            {},
+            _reference=lambda _: {"1": "2", "key1": "value1", "key2": [1, 2, 3]},
+        )
 
     def test_basic_with_pickle(self):
         self.run_suite(mapping_tests.BasicTestMappingProtocol, {}, pickle)
@@ -65,7 +83,11 @@ class MappingProtocol(unittest.TestCase):
         self.run_suite(mapping_tests.TestMappingProtocol, EXCLUDED["TestMappingProtocol"], pickle)
 
     def test_hashed(self):
-        self.run_suite(mapping_tests.TestHashMappingProtocol, {**EXCLUDED["TestMappingProtocol"], **EXCLUDED["TestHashMappingProtocol"]}, pickle)
+        self.run_suite(
+            mapping_tests.TestHashMappingProtocol,
+            {**EXCLUDED["TestMappingProtocol"], **EXCLUDED["TestHashMappingProtocol"]},
+            pickle,
+        )
 
 
 if __name__ == "__main__":

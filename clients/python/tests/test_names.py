@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rights by name, quotas, and colons in names."""
+
 import asyncio
 import os
 import struct
@@ -16,13 +17,17 @@ from mcomp._base import wire
 from mcomp._data import region_requests
 
 MIB = 1 << 20
-USERS = {"shop": 'names = "shop:*"  read_names = "prices*"  quota = "24MiB"', "viewer": 'read_names = "shop:*"',
-         "small": 'names = "small:*"  quota = "64KiB"  max_names = 2'}
+USERS = {
+    "shop": 'names = "shop:*"  read_names = "prices*"  quota = "24MiB"',
+    "viewer": 'read_names = "shop:*"',
+    "small": 'names = "small:*"  quota = "64KiB"  max_names = 2',
+}
 OPTIONS = {"timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
 
 
 def setUpModule():
-    unittest.enterModuleContext(mock.patch.dict(os.environ))  # A grid with TLS puts its administrator's certificate into the environment.
+    # A grid with TLS puts its administrator's certificate into the environment.
+    unittest.enterModuleContext(mock.patch.dict(os.environ))
 
 
 class Case(unittest.TestCase):
@@ -58,7 +63,10 @@ class Rights(Case):
         events.append("grown")
         cart.clear()
         shop.drop_region("dict/shop:cart")
-        self.assertEqual({info.name for info in viewer.regions()}, {"dict/shop:pages", "dict/shop:logins", "jobs/shop:orders", "log/shop:events"})
+        self.assertEqual(
+            {info.name for info in viewer.regions()},
+            {"dict/shop:pages", "dict/shop:logins", "jobs/shop:orders", "log/shop:events"},
+        )
         cart["again"] = 1
         self.assertEqual(viewer.dict("shop:cart").copy(), {"again": 1})
 
@@ -66,7 +74,9 @@ class Rights(Case):
         shop, viewer = self.shop, self.viewer
         table = shop.create_region("shop:table", shape=(100, 4), dtype="<f8", node=0)
         table.array()[3] = 1.5
-        self.assertEqual(viewer.create_region("shop:table", shape=(100, 4), dtype="<f8", exist_ok=True).array()[3].sum(), 6)
+        self.assertEqual(
+            viewer.create_region("shop:table", shape=(100, 4), dtype="<f8", exist_ok=True).array()[3].sum(), 6
+        )
         self.assertRaises(mcomp.AlreadyExists, shop.create_region, "shop:table", 8)
         self.assertRaises(mcomp.PermissionDenied, shop.create_region, "shop:raw", 8, at=MIB)
         self.assertEqual(shop.grow_region("shop:table", 6400).info.shape, (200, 4))
@@ -76,7 +86,9 @@ class Rights(Case):
         with shop.lock("shop:billing", name="ana", lease=30) as lock:
             self.assertEqual(viewer.watch_lock("shop:billing").holders[0].name, "ana")
             self.assertRaises(mcomp.PermissionDenied, viewer.lock, "shop:billing")
-            shop.transaction().fence(lock).fence(table).fence(total).write(table.address(), 7).add(total.address(), 1).commit()
+            shop.transaction().fence(lock).fence(table).fence(total).write(table.address(), 7).add(
+                total.address(), 1
+            ).commit()
         while (change := watch.next(timeout=PATIENCE_S)).kind is not mcomp.ChangeKind.BYTES:
             pass
         self.assertEqual(change.after[0], 7)
@@ -89,8 +101,15 @@ class Rights(Case):
         self.assertEqual(shop.dict("prices")["apples"], 3)
         self.assertEqual([info.name for info in shop.regions()], ["dict/prices"])
         for name in "payroll", "missing":
-            for call in (lambda: shop.region(f"dict/{name}"), lambda: shop.drop_region(f"dict/{name}"), lambda: shop.grow_region(f"dict/{name}", 9 * MIB),
-                         lambda: shop.dict(name).get("ana"), lambda: shop.lock(name), lambda: shop.lock(f"{name}+4096"), lambda: shop.create_region(name, 8)):
+            for call in (
+                lambda: shop.region(f"dict/{name}"),
+                lambda: shop.drop_region(f"dict/{name}"),
+                lambda: shop.grow_region(f"dict/{name}", 9 * MIB),
+                lambda: shop.dict(name).get("ana"),
+                lambda: shop.lock(name),
+                lambda: shop.lock(f"{name}+4096"),
+                lambda: shop.create_region(name, 8),
+            ):
                 self.assertRaisesRegex(mcomp.PermissionDenied, "names", call)
         with self.assertRaises(mcomp.NotFound) as missing:
             shop.region("prices/payroll")
@@ -107,12 +126,16 @@ class Rights(Case):
 
     def test_refused_dictionaries(self):
         root, shop = self.open_as("root"), self.shop
-        self.assertRaisesRegex(mcomp.ResourceExhausted, "`quota`", shop.dict("shop:wide", nodes=2, size=32 * MIB).get, "key")
+        self.assertRaisesRegex(
+            mcomp.ResourceExhausted, "`quota`", shop.dict("shop:wide", nodes=2, size=32 * MIB).get, "key"
+        )
         self.assertEqual(shop.regions(), [])
         self.assertRaisesRegex(mcomp.PermissionDenied, "must create it first", shop.dict("prices").get, "key")
         self.assertRaisesRegex(mcomp.PermissionDenied, r"in names \(or in read_names", shop.dict("payroll").get, "key")
         root.create_region("filler", 16 * MIB, node=0)
-        self.assertRaisesRegex(mcomp.ResourceExhausted, "is incomplete.*dict/wide", root.dict("wide", nodes=2, size=40 * MIB).get, "key")
+        self.assertRaisesRegex(
+            mcomp.ResourceExhausted, "is incomplete.*dict/wide", root.dict("wide", nodes=2, size=40 * MIB).get, "key"
+        )
 
     def test_a_region_whose_pattern_was_removed_is_not_reported_as_dropped(self):
         self.shop.create_region("shop:g", 64)
@@ -128,7 +151,9 @@ class Rights(Case):
             async with grid:
                 await asyncio.gather(*(grid.dict("shop:cart").add("apples") for _ in range(5)))
                 self.assertEqual(await grid.dict("shop:cart").get("apples"), 5)
-                regions = await asyncio.gather(*(grid.create_region("shop:bytes", 100, exist_ok=True) for _ in range(5)))
+                regions = await asyncio.gather(
+                    *(grid.create_region("shop:bytes", 100, exist_ok=True) for _ in range(5))
+                )
                 self.assertEqual(len({region.info for region in regions}), 1)
                 self.assertEqual(len(await grid.grow_region("shop:bytes", 200)), 200)
                 async with grid.lock("shop:lock"):
@@ -137,6 +162,7 @@ class Rights(Case):
                     await grid.region("shop:bytes")
                 with self.assertRaises(mcomp.PermissionDenied):
                     await grid.region("payroll")
+
         asyncio.run(main())
 
 
@@ -151,9 +177,15 @@ class Ranges(Case):
 
     def test_the_client_does_the_work_for_an_earlier_server(self):
         grid = self.open_as("root")
-        with mock.patch.object(region_requests._RegionOp, "encode", autospec=True, side_effect=lambda _, piece, __: [wire.frame(wire.Request(id=piece.id))]):
+        with mock.patch.object(
+            region_requests._RegionOp,
+            "encode",
+            autospec=True,
+            side_effect=lambda _, piece, __: [wire.frame(wire.Request(id=piece.id))],
+        ):
             self.assertRaises(mcomp.NotFound, grid.region, "a:b")
-            self.assertEqual(grid.create_region("a:b", 100).info.address, 0)  # the node would have avoided the user's range
+            # the node would have avoided the user's range
+            self.assertEqual(grid.create_region("a:b", 100).info.address, 0)
             self.assertEqual(len(grid.grow_region("a:b", 200)), 200)
             grid.dict("d")["key"] = 1
             grid.drop_region("a:b")

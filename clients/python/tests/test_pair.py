@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Failover between the two server processes of a replicated node: runs the cases in test/clients/pair_host.py."""
+
 import asyncio
 import concurrent.futures
 import json
@@ -43,7 +44,9 @@ class BlockingClient:
     """Runs the calls of a mcomp.Grid in a thread. Connects to `address` if it is given, or else uses `config`."""
 
     def __init__(self, config, address):
-        self.grid = mcomp.Grid.connect(address, timeout=PATIENCE_S) if address else mcomp.Grid(config, timeout=PATIENCE_S)
+        self.grid = (
+            mcomp.Grid.connect(address, timeout=PATIENCE_S) if address else mcomp.Grid(config, timeout=PATIENCE_S)
+        )
         self.thread = concurrent.futures.ThreadPoolExecutor(1)
 
     def start_call(self, name, *arguments):
@@ -65,10 +68,14 @@ class AsyncClient(BlockingClient):
         self.running = self.thread.submit(self.loop.run_forever)
         self.grid = mcomp.aio.Grid(config, timeout=PATIENCE_S)
         if address:
-            self.grid = asyncio.run_coroutine_threadsafe(mcomp.aio.Grid.connect(address, timeout=PATIENCE_S), self.loop).result()
+            self.grid = asyncio.run_coroutine_threadsafe(
+                mcomp.aio.Grid.connect(address, timeout=PATIENCE_S), self.loop
+            ).result()
 
     def start_call(self, name, *arguments):
-        return asyncio.run_coroutine_threadsafe(getattr(self.grid, name)(*arguments[:-1], timeout=arguments[-1]), self.loop)
+        return asyncio.run_coroutine_threadsafe(
+            getattr(self.grid, name)(*arguments[:-1], timeout=arguments[-1]), self.loop
+        )
 
     def close(self):
         asyncio.run_coroutine_threadsafe(self.grid.close(), self.loop).result()
@@ -85,7 +92,11 @@ class Pairs(unittest.TestCase):
 
     def call(self, client, step):
         """Makes the step's call and checks its outcome."""
-        name, given = {"add": ("fetch_add", [ADDRESS, 1]), "write": ("write", [BYTES_AT, b"x"]), "read": ("read", [BYTES_AT, 1])}[step["call"]]
+        name, given = {
+            "add": ("fetch_add", [ADDRESS, 1]),
+            "write": ("write", [BYTES_AT, b"x"]),
+            "read": ("read", [BYTES_AT, 1]),
+        }[step["call"]]
         future = client.start_call(name, *given, step.get("timeout_ms", PATIENCE_S * 1000) / 1000)
         for command in step.get("meanwhile", []):
             self.host.send_command(command)
@@ -106,7 +117,9 @@ class Pairs(unittest.TestCase):
     def run_case(self, case, kind):
         """Runs one case with a client of the given class."""
         if case["margin_ms"]:
-            repeat_if_stalled(f"{self.id()} {case['name']}", case["margin_ms"] / 1000, lambda _: self.try_case(case, kind))
+            repeat_if_stalled(
+                f"{self.id()} {case['name']}", case["margin_ms"] / 1000, lambda _: self.try_case(case, kind)
+            )
         else:
             self.try_case(case, kind)
 
@@ -116,7 +129,10 @@ class Pairs(unittest.TestCase):
         try:
             for step in case["steps"]:
                 if "open" in step or "connect" in step:
-                    client = kind(self.host.info["config"], self.host.info["addresses"][step["connect"]] if "connect" in step else None)
+                    client = kind(
+                        self.host.info["config"],
+                        self.host.info["addresses"][step["connect"]] if "connect" in step else None,
+                    )
                 elif "host" in step:
                     found = self.host.send_command(step["host"])
                     if "ok" in step and found > step["ok"]:

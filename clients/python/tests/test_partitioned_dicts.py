@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Partitioned dictionaries: all clients see the same one, whichever creates it, even if parts are lost."""
+
 from __future__ import annotations
 
 import asyncio
@@ -23,9 +24,19 @@ MIB = 1 << 20
 
 class Vectors(unittest.TestCase):
     def test_key_to_part_mapping(self) -> None:
-        for case in json.loads((support.ROOT / "test" / "compat" / "vectors" / "dictionaries.json").read_text(encoding="utf-8"))["cases"]:
-            names = [f"dict-{number}/{case['dictionary']}" if number else f"dict/{case['dictionary']}" for number in range(case["parts"])]
-            layout = Layout([PartLocation(RegionInfo(name, 0, MIB), 1, equal_range(number, len(names))) for number, name in enumerate(names)])
+        for case in json.loads(
+            (support.ROOT / "test" / "compat" / "vectors" / "dictionaries.json").read_text(encoding="utf-8")
+        )["cases"]:
+            names = [
+                f"dict-{number}/{case['dictionary']}" if number else f"dict/{case['dictionary']}"
+                for number in range(case["parts"])
+            ]
+            layout = Layout(
+                [
+                    PartLocation(RegionInfo(name, 0, MIB), 1, equal_range(number, len(names)))
+                    for number, name in enumerate(names)
+                ]
+            )
             self.assertEqual(layout.part_for(bytes.fromhex(case["key"])).info.name, case["region"], case["name"])
 
 
@@ -76,6 +87,7 @@ class PartitionedDictionaries(unittest.TestCase):
             with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 visits = grid.dict("visits", MIB, nodes=number % 3 + 1)
                 return max(visits.add(str(key)) for _ in range(20) for key in range(20))
+
         with ThreadPoolExecutor(6) as pool:
             self.assertEqual(max(pool.map(count, range(6))), 120)
         visits = self.grid.dict("visits")
@@ -94,12 +106,16 @@ class PartitionedDictionaries(unittest.TestCase):
 
     def test_leftover_part_is_reported(self) -> None:
         self.open()
-        self.real.mcomp("region", "create", "dict-1/one", MIB, "--node", 0, "--align", "64KiB")  # as if an older client had dropped only dict/one
+        # as if an older client had dropped only dict/one
+        self.real.mcomp("region", "create", "dict-1/one", MIB, "--node", 0, "--align", "64KiB")
         region = self.grid.region("dict-1/one").info
         with Connection(self.real.port(0)) as connection:
             connection.call("open_part", part={"address": region.address, "length": region.length}, dict={})
         self.assertIn(b"'mcomp region drop dict-1/one'", self.real.mcomp("doctor", check=False).stdout)
-        with self.assertRaisesRegex(mcomp.FailedPrecondition, "dict-1/one is left from an earlier dictionary one: run 'mcomp region drop dict/one'"):
+        with self.assertRaisesRegex(
+            mcomp.FailedPrecondition,
+            "dict-1/one is left from an earlier dictionary one: run 'mcomp region drop dict/one'",
+        ):
             self.grid.dict("one", nodes="all").get("x")
         self.assertIn(b"'mcomp region drop dict/one'", self.real.mcomp("dict", "get", "one", "x", check=False).stderr)
         self.real.mcomp("region", "drop", "dict/one")
@@ -149,6 +165,7 @@ class PartitionedDictionaries(unittest.TestCase):
                 self.assertEqual(await pages.count(), len(found))
                 for user in range(10):
                     self.assertEqual([bool(await logins.allow(str(user))) for _ in range(4)], [True, True, True, False])
+
         asyncio.run(run())
         self.assertEqual((self.nodes("pages"), len(self.nodes("logins"))), ([0, 1, 2], 2))
 
@@ -157,8 +174,13 @@ class PartitionedDictionaries(unittest.TestCase):
         one = self.grid.dict("one", nodes="all")
         for number in range(20):
             self.grid.transaction().add(one, f"from {number}", -1).add(one, f"to {number}", 1).commit()
-        self.assertEqual(dict(one.items()), {**{f"from {number}": -1 for number in range(20)}, **{f"to {number}": 1 for number in range(20)}})
-        self.assertRaises(mcomp.StepRefused, self.grid.transaction().add(one, "to 3", 1).put(one, "to 4", 5, if_absent=True).commit)
+        self.assertEqual(
+            dict(one.items()),
+            {**{f"from {number}": -1 for number in range(20)}, **{f"to {number}": 1 for number in range(20)}},
+        )
+        self.assertRaises(
+            mcomp.StepRefused, self.grid.transaction().add(one, "to 3", 1).put(one, "to 4", 5, if_absent=True).commit
+        )
         self.assertEqual((one["to 3"], one["to 4"]), (1, 1))
 
     def test_counters_are_exact_when_servers_are_killed(self) -> None:
@@ -168,6 +190,7 @@ class PartitionedDictionaries(unittest.TestCase):
         def count(_: int) -> None:
             for number in range(600):
                 visits.add(str(number % 30))
+
         with ThreadPoolExecutor(4) as pool:
             counting = [pool.submit(count, number) for number in range(4)]
             for node in range(3):

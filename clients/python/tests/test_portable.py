@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The client on systems without Linux-only features. A subprocess simulates one by removing modules and functions before it imports the client."""
+"""The client on systems without Linux-only features. A subprocess simulates one by removing modules and functions
+before it imports the client."""
+
 import os
 import subprocess
 import sys
@@ -32,7 +34,9 @@ sys.modules["fcntl"] = sys.modules["resource"] = None
 sys.platform = "win32"
 import mcomp
 """
-USE_CLIENT = SIMULATE_WINDOWS + """
+USE_CLIENT = (
+    SIMULATE_WINDOWS
+    + """
 path, snapshot = sys.argv[1:]
 with mcomp.Grid(path, timeout=240) as grid:
     half = grid.config.segment_size
@@ -62,6 +66,7 @@ assert asyncio.run(main()) == {"age": 41}
 mcomp.Snapshot(snapshot).verify()
 print("done")
 """
+)
 UNSUPPORTED_LOOP = """
 import asyncio, sys
 import mcomp
@@ -82,14 +87,21 @@ except mcomp.FailedPrecondition as error:
 
 class Portable(unittest.TestCase):
     def run_program(self, program, *arguments):
-        done = subprocess.run([sys.executable, "-c", program, *map(str, arguments)], capture_output=True, text=True, check=False,
-                              env={**os.environ, "PYTHONPATH": str(PACKAGE)})
+        done = subprocess.run(
+            [sys.executable, "-c", program, *map(str, arguments)],
+            capture_output=True,
+            text=True,
+            check=False,
+            env={**os.environ, "PYTHONPATH": str(PACKAGE)},
+        )
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
     def test_simulated_windows(self):
         with real.Grid(nodes=2, segment_size="8MiB") as servers:
-            self.assertEqual(self.run_program(USE_CLIENT, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n")
+            self.assertEqual(
+                self.run_program(USE_CLIENT, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n"
+            )
 
     def test_macos_keepalive_option(self):
         program = "import socket; del socket.TCP_KEEPIDLE; socket.TCP_KEEPALIVE = 16\n"

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Errors, grids, arrays, transactions and snapshots can be copied, and passed to other processes with any start method."""
+"""Errors, grids, arrays, transactions and snapshots can be copied, and passed to other processes with any start
+method."""
+
 import asyncio
 import concurrent.futures
 import copy
@@ -22,14 +24,21 @@ import mcomp
 
 K = 1 << 16
 SPANS = (mcomp.Span(4096, 8, mcomp.Outcome.UNKNOWN), mcomp.Span(0, 1, mcomp.Outcome.DONE))
-EXTRA_FIELDS = {"CompareFailed": {"mismatches": [mcomp.Mismatch(1, b"found"), mcomp.Mismatch(2, None)]}, "DataLoss": {"part": "block"},
-        "StepRefused": {"step": 1, "reason": "present"}}
+EXTRA_FIELDS = {
+    "CompareFailed": {"mismatches": [mcomp.Mismatch(1, b"found"), mcomp.Mismatch(2, None)]},
+    "DataLoss": {"part": "block"},
+    "StepRefused": {"step": 1, "reason": "present"},
+}
 START_METHODS = ("fork", "spawn", "forkserver")
 
 
 def sample_errors():
     """Returns one instance of each error class."""
-    kinds = [kind for _, kind in inspect.getmembers(mcomp, inspect.isclass) if issubclass(kind, mcomp.Error) and kind is not mcomp.ConfigError]
+    kinds = [
+        kind
+        for _, kind in inspect.getmembers(mcomp, inspect.isclass)
+        if issubclass(kind, mcomp.Error) and kind is not mcomp.ConfigError
+    ]
     samples = [kind("what was wrong", node=1, spans=SPANS, **EXTRA_FIELDS.get(kind.__name__, {})) for kind in kinds]
     return [*samples, mcomp.ConfigError("mcomp.cfg", 3, "what was wrong")]
 
@@ -59,7 +68,10 @@ def open_sockets():
 
 class Errors(unittest.TestCase):
     def assert_same_error(self, found, error):
-        self.assertEqual((type(found), str(found), repr(found), found.args, vars(found)), (type(error), str(error), repr(error), error.args, vars(error)))
+        self.assertEqual(
+            (type(found), str(found), repr(found), found.args, vars(found)),
+            (type(error), str(error), repr(error), error.args, vars(error)),
+        )
 
     def test_pickled_and_copied(self):
         self.assertGreater(len(sample_errors()), 12)
@@ -82,20 +94,29 @@ class Errors(unittest.TestCase):
 class Handles(unittest.TestCase):
     def setUp(self):
         self.real = self.enterContext(real.Grid(nodes=2, segment_size="64KiB"))
-        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, max_sessions=3, client_name="me"))
+        self.grid = self.enterContext(
+            mcomp.Grid(self.real.config, timeout=PATIENCE_S, max_sessions=3, client_name="me")
+        )
         self.handles = self.grid, self.grid.array(K - 8, 2, "i8"), self.grid.transaction().add(8, 1)
         self.grid.write(0, b"together" + bytes(8))
 
     def test_in_another_process(self):
         for number, start in enumerate(START_METHODS, 1):
             with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context(start)) as pool:
-                self.assertEqual(pool.submit(use_handles, *self.handles).result(), (b"together", [number - 1], [0, number]))
+                self.assertEqual(
+                    pool.submit(use_handles, *self.handles).result(), (b"together", [number - 1], [0, number])
+                )
 
     def test_copied(self):
-        for number, change in enumerate((copy.copy, copy.deepcopy, lambda handle: pickle.loads(pickle.dumps(handle))), 1):
+        for number, change in enumerate(
+            (copy.copy, copy.deepcopy, lambda handle: pickle.loads(pickle.dumps(handle))), 1
+        ):
             grid, array, transaction = map(change, self.handles)
             self.assertEqual(use_handles(grid, array, transaction), (b"together", [number - 1], [0, number]))
-            self.assertEqual((grid.config.addresses, grid._options.timeout, grid._max_sessions), (self.grid.config.addresses, PATIENCE_S, 3))
+            self.assertEqual(
+                (grid.config.addresses, grid._options.timeout, grid._max_sessions),
+                (self.grid.config.addresses, PATIENCE_S, 3),
+            )
             transaction.add(16, 1)  # must not affect the original
             grid.close()
             self.assertEqual(self.grid.read(0, 8), b"together")
@@ -103,16 +124,27 @@ class Handles(unittest.TestCase):
 
     def test_client_name_is_reported(self):
         found = {client["program"]: client for client in json.loads(self.real.mcomp("--json", "clients").stdout)}
-        self.assertEqual((found["me"]["library"], found["me"]["process_id"]), (f"python-mcomp/{mcomp.__version__}", os.getpid()))
-        for argument, name in (("/x/report.py", "report.py"), ("/x/tool/__main__.py", "tool"), ("-c", "python"), ("", "python"), ("x" * 99, "x" * 64)):
+        self.assertEqual(
+            (found["me"]["library"], found["me"]["process_id"]), (f"python-mcomp/{mcomp.__version__}", os.getpid())
+        )
+        for argument, name in (
+            ("/x/report.py", "report.py"),
+            ("/x/tool/__main__.py", "tool"),
+            ("-c", "python"),
+            ("", "python"),
+            ("x" * 99, "x" * 64),
+        ):
             with mock.patch("sys.argv", [argument]), mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 grid.write(0, b"x")
-                self.assertIn(name, {client["program"] for client in json.loads(self.real.mcomp("--json", "clients").stdout)})
+                self.assertIn(
+                    name, {client["program"] for client in json.loads(self.real.mcomp("--json", "clients").stdout)}
+                )
 
     def test_asyncio_grid_is_copied(self):
         async def read(grid):
             async with grid:
                 return await grid.read(0, 8)
+
         grid = mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S)
         for one in (pickle.loads(pickle.dumps(grid)), copy.copy(grid), copy.deepcopy(grid), grid):
             self.assertEqual(asyncio.run(read(one)), b"together")
@@ -149,9 +181,12 @@ class Handles(unittest.TestCase):
                     async def read():
                         assert await grid.read(0, 8) == b"together"
                         await grid.close()
+
                     asyncio.run(read())
+
                 self.run_in_child(work)
                 self.assertEqual(await grid.read(0, 8), b"together")  # the parent's loop still polls its sockets
+
         asyncio.run(main())
 
     def test_a_fork_in_a_signal_handler(self):
@@ -163,9 +198,12 @@ class Handles(unittest.TestCase):
                 children.append(os.fork())
 
         def disturb():
-            wait_until(lambda: any(session.op is not None and session.engine.steady for session in self.grid._sessions))  # the call is waiting for its response
-            wait_until(lambda: children or os.kill(os.getpid(), signal.SIGUSR1))  # a signal that comes just before the poll does not end it
+            # the call is waiting for its response
+            wait_until(lambda: any(session.op is not None and session.engine.steady for session in self.grid._sessions))
+            # a signal that comes just before the poll does not end it
+            wait_until(lambda: children or os.kill(os.getpid(), signal.SIGUSR1))
             self.real.servers[0].kill(signal.SIGCONT)
+
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, fork))
         self.grid.fetch_add(0, 0)
         with stopped(self.real.servers[0]):
@@ -184,14 +222,20 @@ class Handles(unittest.TestCase):
 
     def test_fork_during_a_fast_path_call(self):
         """Like the previous test, but the fork happens while the fast path waits."""
-        for call in lambda: self.grid.read(0, 8), lambda: self.grid.write(0, b"together"), lambda: self.grid.fetch_add(8, 0):
+        for call in (
+            lambda: self.grid.read(0, 8),
+            lambda: self.grid.write(0, b"together"),
+            lambda: self.grid.fetch_add(8, 0),
+        ):
             call()
             session, parent = next(iter(self.grid._sessions)), os.getpid()
 
             def fork_and_wait(seconds, wait=session.wait):
                 if os.getpid() == parent and not children:
                     children.append(os.fork())
-                return wait(seconds) if os.getpid() == parent else [(0, select.POLLNVAL)]  # the child's sockets are closed
+                # the child's sockets are closed
+                return wait(seconds) if os.getpid() == parent else [(0, select.POLLNVAL)]
+
             children, code = [], 2
             try:
                 with mock.patch.object(session, "wait", fork_and_wait):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Every Python example in the README runs unchanged, and prints what the comments after print() show."""
+
 import ast
 import json
 import os
@@ -49,14 +50,26 @@ class Readme(unittest.TestCase):
             environment = {**os.environ, "PYTHONPATH": str(PACKAGE)}
             environment.pop("MCOMP_CONFIG", None)
             # Run all examples in one process, since starting one takes longer than most examples.
-            done = subprocess.run([sys.executable, "-c", RUN], input=json.dumps(examples), cwd=servers.directory, env=environment, capture_output=True,
-                                  text=True, timeout=PATIENCE_S, check=False)
+            done = subprocess.run(
+                [sys.executable, "-c", RUN],
+                input=json.dumps(examples),
+                cwd=servers.directory,
+                env=environment,
+                capture_output=True,
+                text=True,
+                timeout=PATIENCE_S,
+                check=False,
+            )
             self.assertEqual((done.returncode, done.stderr), (0, ""))
             for example, line in zip(examples, done.stdout.splitlines(), strict=True):
                 with self.subTest(example):
                     failed, shown = json.loads(line)
                     self.assertFalse(failed, shown)
-                    expected = [comment for comment in re.findall(r"print\(.*?\) +# (.*)$", example, re.M) if is_literal(comment)]
+                    expected = [
+                        comment
+                        for comment in re.findall(r"print\(.*?\) +# (.*)$", example, re.M)
+                        if is_literal(comment)
+                    ]
                     self.assertEqual([one for one in expected if one not in shown.splitlines()], [])
 
 

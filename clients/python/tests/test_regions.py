@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named regions and arrays on a real grid, and their compatibility with the command line."""
+
 from __future__ import annotations
 
 import asyncio
@@ -23,7 +24,10 @@ K = 1 << 20
 class Names(unittest.TestCase):
     def test_structure_prefix_alone_does_not_pin_a_region_to_its_node(self) -> None:
         """Applications may store their own data under such a name."""
-        with real.Grid(nodes=2, segment_size="16MiB") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+        with (
+            real.Grid(nodes=2, segment_size="16MiB") as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+        ):
             grid.create_region("dict/own", 10 * K).write(0, b"own")
             self.assertEqual(grid.grow_region("dict/own", 20 * K).info.length, 20 * K)
             grid.drop_region("dict/own")
@@ -50,7 +54,10 @@ class Regions(unittest.TestCase):
         self.assertEqual(len(self.grid.grow_region("jobs", 4000)), 4000)
         self.grid.drop_region("jobs")
         self.assertEqual(self.grid.read(K, 4000), bytes(4000))
-        self.assertEqual([one["name"] for one in json.loads(self.real.mcomp("--json", "region", "list").stdout)["regions"]], ["theirs"])
+        self.assertEqual(
+            [one["name"] for one in json.loads(self.real.mcomp("--json", "region", "list").stdout)["regions"]],
+            ["theirs"],
+        )
         self.assertRaises(mcomp.NotFound, jobs.refresh)
 
     def test_arrays_have_type_and_shape(self) -> None:
@@ -61,15 +68,28 @@ class Regions(unittest.TestCase):
         self.assertEqual(self.grid.grow_region("prices", 200 * 24).info.shape, (200, 3))
         self.assertIn(b"<f8 200x3", self.real.mcomp("region", "list").stdout)
         self.assertRaises(mcomp.InvalidArgument, self.grid.grow_region, "prices", 201 * 24 + 1)
-        self.assertRaises(mcomp.InvalidArgument, self.grid.create_region, "mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")])
+        self.assertRaises(
+            mcomp.InvalidArgument, self.grid.create_region, "mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")]
+        )
 
     def test_out_of_range_access_is_rejected(self) -> None:
         jobs = self.grid.create_region("jobs", 100)
         self.grid.create_region("next", 100)
         change = jobs.transaction()
-        for call in (lambda: jobs.read(0, 101), lambda: jobs.read(101), lambda: jobs.read(-1, 1), lambda: jobs.write(96, b"12345"),
-                     lambda: jobs.address(100, 1), lambda: jobs.fetch_add(93, 1), lambda: jobs.compare_and_swap(-1, 0, 1), lambda: jobs.wait(96, b"12345"),
-                     lambda: change.compare(93, 0), lambda: change.read(0, 101), lambda: change.write(100, b"1"), lambda: change.add(-8, 1)):
+        for call in (
+            lambda: jobs.read(0, 101),
+            lambda: jobs.read(101),
+            lambda: jobs.read(-1, 1),
+            lambda: jobs.write(96, b"12345"),
+            lambda: jobs.address(100, 1),
+            lambda: jobs.fetch_add(93, 1),
+            lambda: jobs.compare_and_swap(-1, 0, 1),
+            lambda: jobs.wait(96, b"12345"),
+            lambda: change.compare(93, 0),
+            lambda: change.read(0, 101),
+            lambda: change.write(100, b"1"),
+            lambda: change.add(-8, 1),
+        ):
             self.assertRaises(mcomp.OutOfRange, call)
         self.assertRaises(mcomp.OutOfRange, jobs.watch, 96, 5)
         self.assertEqual(change.commit(), ([], []))
@@ -80,10 +100,26 @@ class Regions(unittest.TestCase):
     def test_offsets(self) -> None:
         first = self.grid.create_region("first", 4096)
         jobs = self.grid.create_region("jobs", K + 8192)  # spans both nodes
-        self.assertEqual((jobs.fetch_add(8, 5), jobs.fetch_add(8, -1), jobs.compare_and_swap(8, 4, 7), jobs.compare_and_swap(8, 4, 9)),
-                         (0, 5, mcomp.Swap(True, 4), mcomp.Swap(False, 7)))
+        self.assertEqual(
+            (
+                jobs.fetch_add(8, 5),
+                jobs.fetch_add(8, -1),
+                jobs.compare_and_swap(8, 4, 7),
+                jobs.compare_and_swap(8, 4, 9),
+            ),
+            (0, 5, mcomp.Swap(True, 4), mcomp.Swap(False, 7)),
+        )
         with self.grid.lock("jobs.lock") as lock:
-            done = jobs.transaction().compare(8, 7).fence(lock).fence(first).add(8, 1).write(K, b"hello").read(K, 5).commit()
+            done = (
+                jobs.transaction()
+                .compare(8, 7)
+                .fence(lock)
+                .fence(first)
+                .add(8, 1)
+                .write(K, b"hello")
+                .read(K, 5)
+                .commit()
+            )
         self.assertEqual((done, jobs.read(K, 5)), (([bytes(5)], [7]), b"hello"))
         with self.assertRaises(mcomp.CompareFailed) as caught:
             jobs.transaction().compare(8, 7).add(8, 1).commit()
@@ -102,6 +138,7 @@ class Regions(unittest.TestCase):
             with timing():
                 self.assertIn("are not the expected ones yet", str(caught.exception))
             self.assertIn("from byte 8 of region jobs on", str(caught.exception))
+
         with_short_timeout(self, time_out)
         with ThreadPoolExecutor() as pool:
             waiting = pool.submit(jobs.wait, 8, b"done", timeout=math.inf)
@@ -120,7 +157,9 @@ class Regions(unittest.TestCase):
         self.assertRaises(mcomp.InvalidArgument, self.grid.region, "0x10")
         self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "sessions", 100)
         self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "sessions", 101, exist_ok=True)
-        self.assertEqual(self.grid.create_region("sessions", 100, exist_ok=True).info, self.grid.region("sessions").info)
+        self.assertEqual(
+            self.grid.create_region("sessions", 100, exist_ok=True).info, self.grid.region("sessions").info
+        )
 
     def test_nonzero_bytes_are_never_allocated(self) -> None:
         self.grid.write(5000, b"mine")
@@ -146,21 +185,31 @@ class Regions(unittest.TestCase):
                 regions = await asyncio.gather(*(grid.create_region(f"r{i}", 100) for i in range(5)))
                 await regions[3].write(10, b"hello")
                 waiting = asyncio.ensure_future(regions[3].wait(16, 7))
-                self.assertEqual((await regions[3].fetch_add(16, 1), await regions[3].compare_and_swap(16, 1, 6)), (0, mcomp.Swap(True, 1)))
+                self.assertEqual(
+                    (await regions[3].fetch_add(16, 1), await regions[3].compare_and_swap(16, 1, 6)),
+                    (0, mcomp.Swap(True, 1)),
+                )
                 self.assertEqual((await regions[3].transaction().compare(16, 6).add(16, 1).commit()).adds, [6])
                 await waiting
-                last = max(regions, key=lambda region: region.info.address)  # the last region is the only one with space to grow
+                # the last region is the only one with space to grow
+                last = max(regions, key=lambda region: region.info.address)
                 await grid.grow_region(last.info.name, 5000)
                 await last.refresh()
-                self.assertEqual((await (await grid.region("r3")).read(10, 5), len(last), len(await grid.regions())), (b"hello", 5000, 5))
+                self.assertEqual(
+                    (await (await grid.region("r3")).read(10, 5), len(last), len(await grid.regions())),
+                    (b"hello", 5000, 5),
+                )
                 await grid.drop_region("r3")
                 with self.assertRaises(mcomp.NotFound):
                     await regions[3].refresh()
+
         asyncio.run(use())
 
     def test_racing_creators(self) -> None:
         with ThreadPoolExecutor(8) as pool:
-            regions = list(pool.map(lambda i: self.grid.create_region(f"r{i // 2}", 5000, exist_ok=True).info, range(16)))
+            regions = list(
+                pool.map(lambda i: self.grid.create_region(f"r{i // 2}", 5000, exist_ok=True).info, range(16))
+            )
         self.assertEqual(len(set(regions)), 8)
         self.assertEqual(len({info.address for info in regions}), 8)
 

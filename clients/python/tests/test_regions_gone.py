@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Open regions, arrays and watches while the grid changes. Calls keep working while the region exists. After that they raise NotFound and change nothing."""
+"""Open regions, arrays and watches while the grid changes. Calls keep working while the region exists. After that they
+raise NotFound and change nothing."""
+
 from __future__ import annotations
 
 import asyncio
@@ -44,7 +46,8 @@ class InterleaveHook(mcomp.Hook):
 class DroppedRegions(unittest.TestCase):
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(nodes=2, snapd=True))
-        self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))  # `other` plays a second client
+        # `other` plays a second client
+        self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
 
     def create_region(self, grid: mcomp.Grid, name: str) -> mcomp.Region:
         """Creates a region that spans both nodes."""
@@ -56,10 +59,19 @@ class DroppedRegions(unittest.TestCase):
         """Checks that every use of the region fails, and that its bytes still hold the new owner's data."""
         address, fenced = region.info.address, self.grid.transaction().fence(region).write(region.info.address, b"lost")
         uses: list[Callable[[], object]] = [
-            lambda: region.write(K - 4, b"on both nodes"), lambda: region.read(0, 8), lambda: next(region.watch(K, 8)), array[3:90].read,
-            lambda: array.__setitem__(slice(0, 9), 7), lambda: array[K + 5], lambda: array[3:90].__setitem__(0, 7),
-            lambda: region.fetch_add(8, 1), lambda: region.compare_and_swap(8, 0, 1), lambda: region.wait(8, 1),
-            region.transaction().write(8, b"lost").commit, region.transaction().compare(8, 0).write(K, b"lost").add(K + 8, 1).commit]
+            lambda: region.write(K - 4, b"on both nodes"),
+            lambda: region.read(0, 8),
+            lambda: next(region.watch(K, 8)),
+            array[3:90].read,
+            lambda: array.__setitem__(slice(0, 9), 7),
+            lambda: array[K + 5],
+            lambda: array[3:90].__setitem__(0, 7),
+            lambda: region.fetch_add(8, 1),
+            lambda: region.compare_and_swap(8, 0, 1),
+            lambda: region.wait(8, 1),
+            region.transaction().write(8, b"lost").commit,
+            region.transaction().compare(8, 0).write(K, b"lost").add(K + 8, 1).commit,
+        ]
         for use in uses:
             self.assertRaisesRegex(mcomp.NotFound, GONE, use)
         self.assertRaises(mcomp.CompareFailed, fenced.commit)
@@ -114,10 +126,16 @@ class DroppedRegions(unittest.TestCase):
         jobs.write(4096, b"lost")
         self.real.mcomp("snapshot", "restore", "newest", "--yes")
         users = self.other.create_region("users", 4096)
-        uses: list[Callable[[], object]] = [lambda: jobs.write(4096, b"lost"), lambda: jobs.read(4096, 1), lambda: jobs.fetch_add(4096, 1)]
+        uses: list[Callable[[], object]] = [
+            lambda: jobs.write(4096, b"lost"),
+            lambda: jobs.read(4096, 1),
+            lambda: jobs.fetch_add(4096, 1),
+        ]
         for use in uses:
             self.assertRaisesRegex(mcomp.OutOfRange, "region jobs, which has 4096 bytes", use)
-        self.assertEqual((users.info.address, users.read(), jobs.fetch_add(4088, 1)), (jobs.info.address + 4096, bytes(4096), 0))
+        self.assertEqual(
+            (users.info.address, users.read(), jobs.fetch_add(4088, 1)), (jobs.info.address + 4096, bytes(4096), 0)
+        )
 
     def test_retries_when_another_call_has_revalidated(self) -> None:
         """A transaction rejected for a stale epoch is retried, even if another thread saw the new epoch first."""
@@ -139,15 +157,19 @@ class DroppedRegions(unittest.TestCase):
                     with self.assertRaisesRegex(mcomp.NotFound, GONE):
                         await call
                 self.assertEqual(await grid.read(jobs.info.address, 5), b"users")
+
         asyncio.run(use())
 
 
 class ReplacedWhileOpened(unittest.TestCase):
-    """The region of a dictionary, queue or log is dropped after the client has looked it up, and another region gets its bytes."""
+    """The region of a dictionary, queue or log is dropped after the client has looked it up, and another region gets
+    its bytes."""
 
     USES: dict[str, Callable[[Any], Any]] = {
-        "dict/one": lambda grid: grid.dict("one", K).put("key", 1), "jobs/one": lambda grid: grid.jobs("one", K).put(1),
-        "log/one": lambda grid: grid.log("one", K).append(1)}
+        "dict/one": lambda grid: grid.dict("one", K).put("key", 1),
+        "jobs/one": lambda grid: grid.jobs("one", K).put(1),
+        "log/one": lambda grid: grid.log("one", K).append(1),
+    }
 
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(segment_size=8 * K))
@@ -161,6 +183,7 @@ class ReplacedWhileOpened(unittest.TestCase):
         async def main() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
                 await use(grid)
+
         asyncio.run(main())
 
     def replace(self, name: str, successor: str) -> int:
@@ -169,7 +192,9 @@ class ReplacedWhileOpened(unittest.TestCase):
 
     def test_structure_is_not_created_in_the_other_region(self) -> None:
         """The first OpenPart request checks for the structure, and the second creates it."""
-        for (name, use), run, request_number in itertools.product(self.USES.items(), (self.blocking, self.with_asyncio), (1, 2)):
+        for (name, use), run, request_number in itertools.product(
+            self.USES.items(), (self.blocking, self.with_asyncio), (1, 2)
+        ):
             with self.subTest(name, run=run.__name__, request_number=request_number):
                 for info in self.other.regions():
                     self.other.drop_region(info.name)
@@ -185,13 +210,20 @@ class ReplacedWhileOpened(unittest.TestCase):
             address = self.replace("dict/one", "dict/two")
             self.other.dict("two")["other"] = 2
             return address
+
         for run in self.blocking, self.with_asyncio:
             with self.subTest(run.__name__):
                 for info in self.other.regions():
                     self.other.drop_region(info.name)
-                address, hook = self.other.create_region("dict/one", K, node=0).address(), InterleaveHook("open_part", 1, replace)
+                address, hook = (
+                    self.other.create_region("dict/one", K, node=0).address(),
+                    InterleaveHook("open_part", 1, replace),
+                )
                 run(self.USES["dict/one"], hook)
-                self.assertEqual((hook.found, dict(self.other.dict("one")), dict(self.other.dict("two"))), (address, {"key": 1}, {"other": 2}))
+                self.assertEqual(
+                    (hook.found, dict(self.other.dict("one")), dict(self.other.dict("two"))),
+                    (address, {"key": 1}, {"other": 2}),
+                )
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Secured grids: the conformance vectors over TLS, and the errors when a peer cannot be trusted."""
+
 from __future__ import annotations
 
 import asyncio
@@ -29,7 +30,8 @@ from lib.waiting import PATIENCE_S
 
 
 class SecureExchanges(test_vectors.Exchanges):
-    """Runs the cases that need no timeouts, concurrently: single calls on the blocking interface, and transactions on asyncio."""
+    """Runs the cases that need no timeouts, concurrently: single calls on the blocking interface, and transactions on
+    asyncio."""
 
     test_blocking = None
 
@@ -40,15 +42,22 @@ class SecureExchanges(test_vectors.Exchanges):
         cls.nodes = Nodes(authority)
         cls.enterClassContext(mock.patch.dict(os.environ, authority.user("ana").environment()))
 
-    def play_all(self, client: Callable[..., None], have: set[str], change: Callable[[Any], Any] = lambda case: case) -> None:
+    def play_all(
+        self, client: Callable[..., None], have: set[str], change: Callable[[Any], Any] = lambda case: case
+    ) -> None:
         def play(case: Any) -> str:
             try:
                 self.play(case, client, 1)
             except AssertionError as error:
                 return f"{case['name']}: {error}"
             return ""
+
         file = "transactions.json" if "pipelining" in have or "sessions" in self.id() else "exchanges.json"
-        chosen = [case for case in map(change, test_vectors.cases(file)) if case and set(case.get("needs", ())) <= have - {"timeouts"}]
+        chosen = [
+            case
+            for case in map(change, test_vectors.cases(file))
+            if case and set(case.get("needs", ())) <= have - {"timeouts"}
+        ]
         self.assertTrue(chosen)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             self.assertEqual(list(filter(None, pool.map(play, chosen))), [])
@@ -56,7 +65,9 @@ class SecureExchanges(test_vectors.Exchanges):
 
 class Untrusted(unittest.TestCase):
     def setUp(self) -> None:
-        program = subprocess.Popen([sys.executable, VECTORS / "untrusted.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        program = subprocess.Popen(
+            [sys.executable, VECTORS / "untrusted.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
         self.enterContext(program)
         assert program.stdout is not None
         self.cases = json.loads(program.stdout.readline())
@@ -69,7 +80,10 @@ class Untrusted(unittest.TestCase):
     def test_blocking(self) -> None:
         for case in self.cases:
             with self.subTest(case["name"]), mock.patch.dict(os.environ, case["environment"]):
-                with self.assertRaises(mcomp.Error) as caught, mcomp.Grid(case["config"], timeout=PATIENCE_S, connect_timeout=PATIENCE_S) as grid:
+                with (
+                    self.assertRaises(mcomp.Error) as caught,
+                    mcomp.Grid(case["config"], timeout=PATIENCE_S, connect_timeout=PATIENCE_S) as grid,
+                ):
                     grid.read(0, 1)
                 self.check(case, caught.exception)
 
@@ -77,6 +91,7 @@ class Untrusted(unittest.TestCase):
         async def read(path: str) -> None:
             async with mcomp.aio.Grid(path, timeout=PATIENCE_S, connect_timeout=PATIENCE_S) as grid:
                 await grid.read(0, 1)
+
         for case in self.cases:
             with self.subTest(case["name"]), mock.patch.dict(os.environ, case["environment"]):
                 with self.assertRaises(mcomp.Error) as caught:
@@ -86,7 +101,8 @@ class Untrusted(unittest.TestCase):
 
 class Users(unittest.TestCase):
     def test_missing_and_revoked_rights(self) -> None:
-        with mock.patch.dict(os.environ), real.Grid(nodes=2, start=False, tls=True) as server:  # the fixture puts its admin certificate into the environment
+        # the fixture puts its admin certificate into the environment
+        with mock.patch.dict(os.environ), real.Grid(nodes=2, start=False, tls=True) as server:
             server.write_config(**{'user "ana"': 'read = "0..8KiB"  write = "0..4KiB"'})
             server.start()
             files = server.authorities[server.name].user("ana")
@@ -140,12 +156,15 @@ class Renewal(unittest.TestCase):
 
 class BrokenConnection(unittest.TestCase):
     def test_sent_bytes_are_reported_as_accepted(self) -> None:
-        """The connection breaks during a batch. Bytes not reported as accepted are resent, so the node must not have seen any of them."""
+        """The connection breaks during a batch. Bytes not reported as accepted are resent, so the node must not have
+        seen any of them."""
         for buffers in ([b"x" * 1000] * 100, [b"x" * 600000]):
             with self.subTest(len(buffers)), SecureSocket() as sock:
                 sock._outgoing = ssl.MemoryBIO()
                 sock._tls = mock.Mock(write=sock._outgoing.write)
-                with mock.patch.object(socket.socket, "send", create=True, side_effect=[50000, ConnectionResetError, BrokenPipeError]) as send:
+                with mock.patch.object(
+                    socket.socket, "send", create=True, side_effect=[50000, ConnectionResetError, BrokenPipeError]
+                ) as send:
                     self.assertGreaterEqual(sock.sendmsg(buffers), 50000)
                     self.assertRaises(BrokenPipeError, sock.sendmsg, buffers)
                     self.assertEqual(send.call_count, 3)

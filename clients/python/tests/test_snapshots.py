@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Taking, listing, fetching and restoring snapshots, compared with the command line."""
+
 from __future__ import annotations
 
 import asyncio
@@ -62,8 +63,10 @@ class Snapshots(unittest.TestCase):
         found = self.grid.snapshots()
         while found.silent:  # on a stalled machine, a node may respond too late
             found = self.grid.snapshots()
-        self.assertEqual([(one.name, list(one.nodes)) for one in found],
-                         [(one["file"], one["nodes"]) for one in json.loads(self.real.mcomp("--json", "snapshot", "list").stdout)])
+        self.assertEqual(
+            [(one.name, list(one.nodes)) for one in found],
+            [(one["file"], one["nodes"]) for one in json.loads(self.real.mcomp("--json", "snapshot", "list").stdout)],
+        )
         before = self.grid.read(0, 2 * K)
         self.grid.write(0, os.urandom(2 * K))
         copy = os.path.join(self.real.directory, "copy")
@@ -75,7 +78,9 @@ class Snapshots(unittest.TestCase):
             self.assertEqual(snapshot.array("prices")[1:, 0].tolist(), [0, 1.5, 0])
         self.assertEqual(self.grid.fetch_snapshot(taken, self.real.directory), self.real.path(taken.name))
         self.real.mcomp("snapshot", "fetch", taken.name, self.real.path("theirs"))
-        self.assertEqual(pathlib.Path(self.real.path(taken.name)).read_bytes(), pathlib.Path(self.real.path("theirs")).read_bytes())
+        self.assertEqual(
+            pathlib.Path(self.real.path(taken.name)).read_bytes(), pathlib.Path(self.real.path("theirs")).read_bytes()
+        )
         self.assertRaises(mcomp.NotFound, self.grid.fetch_snapshot, taken.name.replace("-0000", "-1111"), copy)
         done = self.grid.restore_snapshot(self.path(taken))
         self.assertEqual(done, (taken.header.pages_stored * 4096, 2 * K - taken.header.pages_stored * 4096, False))
@@ -104,25 +109,39 @@ class Snapshots(unittest.TestCase):
         self.real.mcomp("snapshot", "restore", "--yes", path)
         self.assertEqual(found, self.grid.read(0, 2 * K))
         with mcomp.Snapshot(path) as snapshot:
-            for nodes, pages in (3, 17), (4, 17), (5, 13), (25, 2):  # includes shapes in which the old directory overlaps the new one
+            # includes shapes in which the old directory overlaps the new one
+            for nodes, pages in (3, 17), (4, 17), (5, 13), (25, 2):
                 config = mcomp.Config("other", pages * 4096, ["127.0.0.1:1"] * nodes)
                 moved = bytearray(snapshot.read(0, snapshot.size) + bytes(config.size - snapshot.size))
                 for address, data in _restore.directory_patches(snapshot, config):
-                    moved[address:address + len(data)] = data
-                directory = _regions.read_directory(config.size, config.segment_size, lambda at, length, of=moved: bytes(of[at:at + length]))
+                    moved[address : address + len(data)] = data
+                directory = _regions.read_directory(
+                    config.size, config.segment_size, lambda at, length, of=moved: bytes(of[at : at + length])
+                )
                 self.assertEqual([info.name for info in directory.regions()], ["jobs", "prices", "last"])
-                self.assertEqual(moved[:directory.begin].count(b"mcompdir"), 0)
-            self.assertWarnsRegex(RuntimeWarning, "space for only 0", _restore.directory_patches, snapshot, mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64))
+                self.assertEqual(moved[: directory.begin].count(b"mcompdir"), 0)
+            self.assertWarnsRegex(
+                RuntimeWarning,
+                "space for only 0",
+                _restore.directory_patches,
+                snapshot,
+                mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64),
+            )
 
     def test_interrupted_restore_is_finished_with_asyncio(self) -> None:
         """The first run fails after all nodes have their data, but before any serves it."""
+
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 await grid.write(K - 2, b"abcd")
-                taken = await asyncio.to_thread(retry_if_late, self.grid.take_snapshot)  # the blocking call runs its own event loop
+                # the blocking call runs its own event loop
+                taken = await asyncio.to_thread(retry_if_late, self.grid.take_snapshot)
                 self.assertIn(taken.name, [one.name for one in await grid.snapshots()])
                 await grid.write(K - 2, b"lost")
-                with mock.patch.object(_restore, "SERVE", 9), self.assertRaisesRegex(mcomp.InvalidArgument, "refuse requests until"):
+                with (
+                    mock.patch.object(_restore, "SERVE", 9),
+                    self.assertRaisesRegex(mcomp.InvalidArgument, "refuse requests until"),
+                ):
                     await grid.restore_snapshot(taken)
                 with self.assertRaises((mcomp.Unavailable, mcomp.TimedOut)):
                     await grid.read(K, 1, timeout=0.01)
@@ -131,11 +150,13 @@ class Snapshots(unittest.TestCase):
                 while True:
                     try:
                         self.assertEqual((await grid.take_snapshot()).header.nodes, 2)
-                        self.assertGreater(self.grid.snapshots()[0].name, taken.name)  # a blocking call from a thread with a running loop
+                        # a blocking call from a thread with a running loop
+                        self.assertGreater(self.grid.snapshots()[0].name, taken.name)
                         return
                     except mcomp.Error as error:
                         if not LATE.search(str(error)):
                             raise
+
         asyncio.run(use())
 
     def test_restore_continues_after_a_server_restart(self) -> None:
@@ -165,7 +186,6 @@ class Snapshots(unittest.TestCase):
             self.assertRaisesRegex(mcomp.FailedPrecondition, "snapshot_address", grid.snapshots)
 
 
-
 class PointInTime(unittest.TestCase):
     """Point-in-time snapshots of a grid with journals."""
 
@@ -177,7 +197,8 @@ class PointInTime(unittest.TestCase):
         self.since = wait_until(self.earliest_time)
 
     def earliest_time(self) -> datetime.datetime | None:
-        """Returns the earliest fetchable time, or None until the journals have their base copies and a first common mark."""
+        """Returns the earliest fetchable time, or None until the journals have their base copies and a first common
+        mark."""
         try:
             self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)
         except mcomp.InvalidArgument:
@@ -185,12 +206,14 @@ class PointInTime(unittest.TestCase):
         return self.grid.snapshots().past_since
 
     def wait_for_mark(self) -> datetime.datetime:
-        """Waits until both journals have a mark later than now, and returns the current time. Marks are made about once a second."""
+        """Waits until both journals have a mark later than now, and returns the current time. Marks are made about once
+        a second."""
         started = time.time_ns()
 
         def has_later_mark() -> bool:
             with mcomp.Snapshot(self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)) as snapshot:
                 return bool(snapshot.header.cut_utc_ns > started)
+
         wait_until(has_later_mark, what="a mark")
         return datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=3)))
 
@@ -203,7 +226,10 @@ class PointInTime(unittest.TestCase):
             self.grid.write(address, b"other")
         self.wait_for_mark()
         path = self.grid.fetch_snapshot(first, self.copies)
-        self.assertRegex(os.path.basename(path), rf"{self.real.name}-00000000-{first.astimezone(datetime.timezone.utc):%Y%m%dT%H%M%SZ}\.mcsnap")
+        self.assertRegex(
+            os.path.basename(path),
+            rf"{self.real.name}-00000000-{first.astimezone(datetime.timezone.utc):%Y%m%dT%H%M%SZ}\.mcsnap",
+        )
         with mcomp.Snapshot(path) as snapshot:
             snapshot.verify()
             self.assertEqual([snapshot.read(address, 5) for address in (100, K + 100)], [b"first"] * 2)
@@ -211,7 +237,8 @@ class PointInTime(unittest.TestCase):
         self.assertEqual([self.grid.read(address, 5) for address in (100, K + 100)], [b"first"] * 2)
 
     def test_fetch_continues_if_a_node_drops_the_state(self) -> None:
-        """A node keeps one past state at a time. Here, a request for another time displaces ours just before it is read."""
+        """A node keeps one past state at a time. Here, a request for another time displaces ours just before it is
+        read."""
         self.grid.write(K + 100, b"first")
         first = self.wait_for_mark()
         self.grid.write(K + 100, b"other")
@@ -223,7 +250,10 @@ class PointInTime(unittest.TestCase):
                 await _files._rebuild_past(self.grid._options, 1, other_names.pop(), PATIENCE_S)
             return await pull(conn, *arguments)
 
-        with mock.patch.object(_files, "_pull", displace_and_pull), mcomp.Snapshot(self.grid.fetch_snapshot(first, self.copies)) as snapshot:
+        with (
+            mock.patch.object(_files, "_pull", displace_and_pull),
+            mcomp.Snapshot(self.grid.fetch_snapshot(first, self.copies)) as snapshot,
+        ):
             self.assertEqual((other_names, snapshot.read(K + 100, 5)), ([], b"first"))
 
     def test_times_outside_the_journals_are_rejected(self) -> None:
@@ -250,7 +280,8 @@ class TwoCopies(unittest.TestCase):
             self.assertEqual(grid.read(K - 3, 6), b"before")
 
     def test_files_are_listed_from_either_daemon(self) -> None:
-        """Prefers the active daemon or one that denies the status query. If neither is active, uses any that is reachable."""
+        """Prefers the active daemon or one that denies the status query. If neither is active, uses any that is
+        reachable."""
         servers: list[asyncio.Server] = []
 
         async def start_daemon(status: Status | None, name: str) -> str:
@@ -269,19 +300,32 @@ class TwoCopies(unittest.TestCase):
                             response.list.file.add(name=name)
                         writer.write(wire.frame(response))
                 writer.close()
+
             servers.append(await asyncio.start_server(serve, "127.0.0.1", 0))
             return f"127.0.0.1:{servers[-1].sockets[0].getsockname()[1]}"
 
         async def run() -> None:
             gone, away = await start_daemon(None, ""), await start_daemon(Status.UNAVAILABLE, "away")
-            active, denying = await start_daemon(Status.OK, "acts"), await start_daemon(Status.PERMISSION_DENIED, "denies")
-            cases = (active, away, "acts"), (away, active, "acts"), (gone, active, "acts"), (away, denying, "denies"), (away, gone, "away")
+            active, denying = (
+                await start_daemon(Status.OK, "acts"),
+                await start_daemon(Status.PERMISSION_DENIED, "denies"),
+            )
+            cases = (
+                (active, away, "acts"),
+                (away, active, "acts"),
+                (gone, active, "acts"),
+                (away, denying, "denies"),
+                (away, gone, "away"),
+            )
             for first, second, name in cases:
-                config = mcomp.Config("g", 4096, ["127.0.0.1:1"], snapshot_addresses=[first], second_snapshot_addresses=[second])
+                config = mcomp.Config(
+                    "g", 4096, ["127.0.0.1:1"], snapshot_addresses=[first], second_snapshot_addresses=[second]
+                )
                 async with mcomp.aio.Grid(config, timeout=PATIENCE_S) as grid:
                     self.assertEqual([file.name for file in await grid.snapshots()], [name])
             for server in servers:
                 server.close()
+
         asyncio.run(run())
 
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries and queues with lost responses and at their limits, on both interfaces."""
+
 from __future__ import annotations
 
 import asyncio
@@ -24,7 +25,9 @@ MIB = 1 << 20
 
 class Threads(unittest.TestCase):
     def setUp(self) -> None:
-        self.real = self.enterContext(real.Grid(nodes=1, segment_size=16 * MIB, server='max_message = "1MiB"', tls=False))
+        self.real = self.enterContext(
+            real.Grid(nodes=1, segment_size=16 * MIB, server='max_message = "1MiB"', tls=False)
+        )
 
     def connect(self, config: Any = None) -> Any:
         return self.enterContext(mcomp.Grid(config or self.real.config, timeout=PATIENCE_S))
@@ -35,15 +38,21 @@ class Threads(unittest.TestCase):
 
     def test_numbers_that_the_protocol_cannot_hold_are_refused(self) -> None:
         grid, seconds = self.connect(), 2**64 / 1000
-        for call in (lambda: grid.dict("d").put("a", 1, expire=seconds), lambda: grid.jobs("q").put(1, delay=seconds),
-                     lambda: grid.jobs("q", attempts=2**32).put(1), lambda: grid.jobs("q", lease=2**32 / 1000).take(),
-                     lambda: grid.limiter("l", 1, per=seconds).allow("a"), lambda: grid.limiter("l", 2**32).allow("a"),
-                     lambda: grid.limiter("l", 1).allow("a", -1)):
+        for call in (
+            lambda: grid.dict("d").put("a", 1, expire=seconds),
+            lambda: grid.jobs("q").put(1, delay=seconds),
+            lambda: grid.jobs("q", attempts=2**32).put(1),
+            lambda: grid.jobs("q", lease=2**32 / 1000).take(),
+            lambda: grid.limiter("l", 1, per=seconds).allow("a"),
+            lambda: grid.limiter("l", 2**32).allow("a"),
+            lambda: grid.limiter("l", 1).allow("a", -1),
+        ):
             with self.assertRaises(mcomp.InvalidArgument):
                 self.result(call())
 
     def lose_response(self, change: Any) -> None:
-        """Drops a step's response. Before the client resends the step, the node closes the session and the dictionary is dropped."""
+        """Drops a step's response. Before the client resends the step, the node closes the session and the dictionary
+        is dropped."""
         other, lost = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)), []
         other.dict("visits").add("n")
 
@@ -55,6 +64,7 @@ class Threads(unittest.TestCase):
                 other.drop_region("dict/visits")
                 relay.cut()
             return body
+
         with wire.Connection(self.real.port(0)) as node, Relay(self.real, lose) as relay:
             grid = self.connect()
             with self.assertRaisesRegex(mcomp.Unavailable, "it may have been done") as caught:
@@ -74,7 +84,8 @@ class Threads(unittest.TestCase):
         one = grid.dict("one")
         for number in range(30):
             self.result(one.put(str(number), number))
-        clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)  # each request appears to take a tenth of the timeout
+        # each request appears to take a tenth of the timeout
+        clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)
         with mock.patch("mcomp._data.regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
             self.result(one.clear())
         self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
@@ -93,7 +104,11 @@ class Threads(unittest.TestCase):
                 long.put(one, str(number), bytes(MIB // 2))
             for number in range(101):
                 many.add(one, "0")
-            for transaction, text in ((long, "max_message"), (grid.transaction().write(0, bytes(2 * MIB)), "max_message"), (many, "the maximum is 100")):
+            for transaction, text in (
+                (long, "max_message"),
+                (grid.transaction().write(0, bytes(2 * MIB)), "max_message"),
+                (many, "the maximum is 100"),
+            ):
                 with self.assertRaisesRegex(mcomp.InvalidArgument, text) as caught:
                     self.result(transaction.commit())
                 self.assertFalse(caught.exception.unknown)
@@ -104,7 +119,9 @@ class Threads(unittest.TestCase):
 
     def test_value_may_exceed_the_readers_max_message(self) -> None:
         self.result(self.connect().dict("one", 8 * MIB).put("x", bytes(MIB // 2)))
-        self.assertEqual(self.result(self.connect(self.with_max_message("256KiB")).dict("one").get("x")), bytes(MIB // 2))
+        self.assertEqual(
+            self.result(self.connect(self.with_max_message("256KiB")).dict("one").get("x")), bytes(MIB // 2)
+        )
 
     def test_structure_of_another_grid_is_rejected(self) -> None:
         elsewhere = self.enterContext(real.Grid(nodes=1, segment_size=16 * MIB, tls=False))
@@ -140,8 +157,13 @@ class Workers(unittest.TestCase):
             if wire.decode("Request", body).get("execute_steps", {}).get("wait_ms"):
                 waits.set()
             return body
+
         with real.Grid(nodes=1, segment_size=16 * MIB, tls=False) as nodes:
-            with Relay(nodes, observe), mcomp.Grid(nodes.config, timeout=PATIENCE_S, max_sessions=1) as grid, ThreadPoolExecutor(1) as pool:
+            with (
+                Relay(nodes, observe),
+                mcomp.Grid(nodes.config, timeout=PATIENCE_S, max_sessions=1) as grid,
+                ThreadPoolExecutor(1) as pool,
+            ):
                 mails = grid.jobs("mails")
                 worker = pool.submit(mails.take, PATIENCE_S)
                 self.assertTrue(waits.wait(PATIENCE_S))

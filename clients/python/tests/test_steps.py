@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Transactions that change dictionaries, job queues and bytes atomically, including when workers and servers are killed."""
+"""Transactions that change dictionaries, job queues and bytes atomically, including when workers and servers are
+killed."""
+
 from __future__ import annotations
 
 import asyncio
@@ -45,13 +47,26 @@ class Steps(unittest.TestCase):
         mails.put({"to": "ana"})
         job = mails.take()
         assert job is not None
-        transaction = (self.grid.transaction().done(job).put(sessions, "ana", {"sent": True}).add(counters, "mails").add(counters, "bytes", 0.5)
-                       .put(mails, "next").remove(sessions, "bo").compare(WORD, 0).add(WORD, 7).read(WORD, 8))
+        transaction = (
+            self.grid.transaction()
+            .done(job)
+            .put(sessions, "ana", {"sent": True})
+            .add(counters, "mails")
+            .add(counters, "bytes", 0.5)
+            .put(mails, "next")
+            .remove(sessions, "bo")
+            .compare(WORD, 0)
+            .add(WORD, 7)
+            .read(WORD, 8)
+        )
         done = transaction.commit()
         self.assertEqual((done, done.steps), (([bytes(8)], [0]), [True, True, 1, 0.5, 2, False]))
         reads, adds = done  # code written before steps existed can still unpack the result into two values
         self.assertEqual((reads, adds, pickle.loads(pickle.dumps(done)).steps), ([bytes(8)], [0], done.steps))
-        self.assertEqual((sessions["ana"], counters["mails"], self.grid.read(WORD, 1), mails.counts()), ({"sent": True}, 1, b"\7", (1, 0, 0, 0)))
+        self.assertEqual(
+            (sessions["ana"], counters["mails"], self.grid.read(WORD, 1), mails.counts()),
+            ({"sent": True}, 1, b"\7", (1, 0, 0, 0)),
+        )
         with self.assertRaises(mcomp.StepRefused) as caught:
             self.grid.transaction().add(counters, "mails").done(job).add(WORD, 7).commit()
         self.assertEqual((caught.exception.step, caught.exception.reason), (1, "job_lost"))
@@ -71,23 +86,29 @@ class Steps(unittest.TestCase):
         done = totals.transaction().done(job).add(sent, "ana").add(8, 5).compare(0, 0).commit()
         self.assertEqual((done, done.steps, totals.fetch_add(8, 0)), (([], [0]), [True, 1], 5))
         self.grid.drop_region("totals")
-        self.assertRaisesRegex(mcomp.NotFound, "totals was dropped", totals.transaction().add(sent, "ana").add(8, 5).commit)
+        self.assertRaisesRegex(
+            mcomp.NotFound, "totals was dropped", totals.transaction().add(sent, "ana").add(8, 5).commit
+        )
         self.assertEqual(sent["ana"], 1)
 
     def test_conditions_and_types(self) -> None:
         self.open()
         one, other = self.grid.dict("one"), self.grid.dict("other")
         one["x"] = "text"
-        for transaction, expected in ((self.grid.transaction().put(other, "y", 1).put(one, "x", 1, if_absent=True), (1, "present")),
-                                      (self.grid.transaction().put(one, "z", 1, if_present=True), (0, "absent")),
-                                      (self.grid.transaction().add(other, "y").add(one, "x"), (1, "type")),
-                                      (self.grid.transaction().add(other, "y", 2 ** 63 - 1).add(other, "y"), (1, "range"))):
+        for transaction, expected in (
+            (self.grid.transaction().put(other, "y", 1).put(one, "x", 1, if_absent=True), (1, "present")),
+            (self.grid.transaction().put(one, "z", 1, if_present=True), (0, "absent")),
+            (self.grid.transaction().add(other, "y").add(one, "x"), (1, "type")),
+            (self.grid.transaction().add(other, "y", 2**63 - 1).add(other, "y"), (1, "range")),
+        ):
             with self.assertRaises(mcomp.StepRefused) as caught:
                 transaction.commit()
             self.assertEqual((caught.exception.step, caught.exception.reason), expected)
         self.assertEqual((dict(one.items()), dict(other.items())), ({"x": "text"}, {}))
-        for call in (lambda: self.grid.transaction().add(one, "x", "1"),  # type: ignore[call-overload]
-                     lambda: self.grid.transaction().put(one, 7, 1)):
+        for call in (
+            lambda: self.grid.transaction().add(one, "x", "1"),  # type: ignore[call-overload]
+            lambda: self.grid.transaction().put(one, 7, 1),
+        ):
             self.assertRaises(TypeError, call)
         with self.assertRaisesRegex(mcomp.InvalidArgument, "cannot wait"):
             self.grid.transaction().add(one, "n").commit(wait=1)
@@ -118,7 +139,15 @@ class Steps(unittest.TestCase):
         mails.put("ana")
         job = mails.take()
         assert job is not None
-        transaction = self.grid.transaction().put(north, "ana", "sent").done(job).add(south, "mails", 2).append(log, 5).add(WORD, 7).read(8 * MIB + WORD, 8)
+        transaction = (
+            self.grid.transaction()
+            .put(north, "ana", "sent")
+            .done(job)
+            .add(south, "mails", 2)
+            .append(log, 5)
+            .add(WORD, 7)
+            .read(8 * MIB + WORD, 8)
+        )
         done = transaction.commit()
         self.assertEqual((done, done.steps), (([bytes(8)], [0]), [True, True, 2, 1]))
         with self.assertRaises(mcomp.StepRefused) as caught:
@@ -127,7 +156,9 @@ class Steps(unittest.TestCase):
         with self.assertRaises(mcomp.CompareFailed) as failed:
             self.grid.transaction().add(north, "n").compare(8 * MIB + WORD, 1).compare(WORD, 7).add(south, "n").commit()
         self.assertEqual(list(failed.exception.mismatches), [mcomp.Mismatch(0, bytes(8))])
-        self.assertEqual((dict(north.items()), dict(south.items()), self.grid.read(WORD, 1)), ({"ana": "sent"}, {"mails": 2}, b"\7"))
+        self.assertEqual(
+            (dict(north.items()), dict(south.items()), self.grid.read(WORD, 1)), ({"ana": "sent"}, {"mails": 2}, b"\7")
+        )
 
     def test_full_regions_on_several_nodes_grow(self) -> None:
         north, south = self.open_two()
@@ -147,6 +178,7 @@ class Steps(unittest.TestCase):
             for _ in range(25):
                 one, other = (north, south) if number % 2 else (south, north)
                 self.grid.transaction().add(one, "n", -1).add(other, "n", 1).add(one, "all").commit()
+
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(change, range(16)))
         self.assertEqual((north["n"], south["n"], north["all"], south["all"]), (0, 0, 200, 200))
@@ -161,17 +193,24 @@ class Steps(unittest.TestCase):
                 job = await mails.take()
                 assert job is not None
                 async with job:
-                    self.assertEqual((await grid.transaction().done(job).add(counters, "n", 2).commit()).steps, [True, 2])
+                    self.assertEqual(
+                        (await grid.transaction().done(job).add(counters, "n", 2).commit()).steps, [True, 2]
+                    )
                 with self.assertRaises(mcomp.StepRefused):
                     await grid.transaction().done(job).add(counters, "n", 2).commit()
                 self.assertEqual((await counters.get("n"), await mails.counts()), (2, (0, 0, 0, 0)))
+
         asyncio.run(run())
 
     def test_each_job_counts_once_when_workers_and_servers_are_killed(self) -> None:
         self.open()
 
         def start() -> subprocess.Popen[bytes]:
-            return subprocess.Popen([sys.executable, "-c", WORKER, self.real.config, str(PATIENCE_S)], env={**os.environ, "PYTHONPATH": str(support.PACKAGE)})
+            return subprocess.Popen(
+                [sys.executable, "-c", WORKER, self.real.config, str(PATIENCE_S)],
+                env={**os.environ, "PYTHONPATH": str(support.PACKAGE)},
+            )
+
         work, done, count = self.grid.jobs("work"), self.grid.dict("done"), 400
         workers = [start() for _ in range(3)]
         try:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Continuous adds while primaries are killed or stopped. Each add must take effect exactly once."""
+
 import asyncio
 import operator
 import os
@@ -95,6 +96,10 @@ class Takeover(unittest.TestCase):
     def test_asynchronous(self):
         async def run():
             async with mcomp.aio.Grid(self.host.info["config"], timeout=PATIENCE_S) as grid:
-                await asyncio.gather(asyncio.to_thread(self.inject_failures), *(self.load.work_async(grid, number) for number in range(2 * NODES)))
+                await asyncio.gather(
+                    asyncio.to_thread(self.inject_failures),
+                    *(self.load.work_async(grid, number) for number in range(2 * NODES)),
+                )
+
         asyncio.run(run())
         self.check_counters()

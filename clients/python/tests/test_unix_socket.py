@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Local servers are reached through their Unix sockets, unless there is a proxy or the environment disables it."""
+
 import os
 import socket
 import threading
@@ -76,5 +77,8 @@ class UnixSockets(unittest.TestCase):
     def test_not_used_behind_a_proxy(self):
         config = mcomp.Config.load(self.real.config)
         proxy = Proxy(config.addresses[0].port)
-        with proxy.listener, mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), **OPTIONS) as grid:
+        with (
+            proxy.listener,
+            mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), **OPTIONS) as grid,
+        ):
             self.assertFalse(uses_unix_socket(grid))

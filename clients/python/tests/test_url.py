@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Opening grids with a connection string."""
+
 import asyncio
 import os
 import unittest
@@ -17,7 +18,8 @@ K = 1 << 20
 
 class Opening(unittest.TestCase):
     def setUp(self) -> None:
-        self.enterContext(mock.patch.dict(os.environ))  # a secured test grid puts its admin certificate into the environment
+        # a secured test grid puts its admin certificate into the environment
+        self.enterContext(mock.patch.dict(os.environ))
 
     def start(self, tls: bool) -> real.Grid:
         return self.enterContext(real.Grid(nodes=2, segment_size="1MiB", tls=tls))
@@ -28,7 +30,10 @@ class Opening(unittest.TestCase):
         with mcomp.Grid(url) as grid, mcomp.Grid.connect(url, timeout=1234) as other:
             grid.write(K - 2, b"abcd")
             self.assertEqual(other.read(K - 2, 4), b"abcd")
-            self.assertEqual((grid._options.timeout, grid._options.connect_timeout, other._options.timeout), (PATIENCE_S, PATIENCE_S, 1234))
+            self.assertEqual(
+                (grid._options.timeout, grid._options.connect_timeout, other._options.timeout),
+                (PATIENCE_S, PATIENCE_S, 1234),
+            )
             self.assertIn("ana was here", str(server.mcomp("clients").stdout))
         os.environ["MCOMP_URL"], os.environ["MCOMP_CONFIG"] = url, "/nowhere/mcomp.cfg"
         with mcomp.Grid() as grid:
@@ -38,6 +43,7 @@ class Opening(unittest.TestCase):
             async with mcomp.aio.Grid() as grid, await mcomp.aio.Grid.connect(url) as other:
                 self.assertEqual(other._options.timeout, PATIENCE_S)
                 return [await grid.read(K - 2, 4), await other.read(K - 2, 4)]
+
         self.assertEqual(asyncio.run(read()), [b"abcd"] * 2)
         with mcomp.Grid(server.config, timeout=PATIENCE_S) as grid:  # an explicit file takes precedence over MCOMP_URL
             self.assertEqual(grid.read(K - 2, 4), b"abcd")
@@ -61,14 +67,20 @@ class Opening(unittest.TestCase):
                 grid.write(0, b"x")
                 with grid.lock(K + 64) as lock:
                     before = grid.fetch_add(8, 1)
-                    self.assertEqual(grid.transaction().fence(lock).add(8, 1).read(0, 1).commit(), ([b"x"], [before + 1]))
+                    self.assertEqual(
+                        grid.transaction().fence(lock).add(8, 1).read(0, 1).commit(), ([b"x"], [before + 1])
+                    )
         home = os.environ["XDG_CONFIG_HOME"] = server.path("home")
         os.makedirs(f"{home}/mcomp")
         os.symlink(cert, f"{home}/mcomp/{server.name}.crt")
         os.symlink(key, f"{home}/mcomp/{server.name}.key")
-        with mcomp.Grid(f"{where}/{server.name}?{more}") as grid:  # the grid name locates the certificate in its default directory
+        # the grid name locates the certificate in its default directory
+        with mcomp.Grid(f"{where}/{server.name}?{more}") as grid:
             self.assertEqual(grid.read(0, 1), b"x")
-        with self.assertRaisesRegex(mcomp.Unauthenticated, f"^127.0.0.1:{server.port(1)}: .* only connections with TLS"):  # the message must not say "node 0"
+        # the message must not say "node 0"
+        with self.assertRaisesRegex(
+            mcomp.Unauthenticated, f"^127.0.0.1:{server.port(1)}: .* only connections with TLS"
+        ):
             mcomp.Grid(f"mcomp://127.0.0.1:{server.port(1)}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s")
 
     def test_errors_name_their_source(self) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Watches and node diagnostics: changes on several nodes, a killed server, and lost memory."""
+
 from __future__ import annotations
 
 import asyncio
@@ -18,26 +19,36 @@ from mcomp._data import watch_state
 
 K = 5 << 20  # more than the 1024 pages of one request
 
+
 class Watches(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size="5MiB"))
 
     def setUp(self) -> None:
-        self.enterContext(mock.patch.object(watch_state, "LOST_AFTER_S", PATIENCE_S))  # a stalled test machine must not cause LOST events
+        # a stalled test machine must not cause LOST events
+        self.enterContext(mock.patch.object(watch_state, "LOST_AFTER_S", PATIENCE_S))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
     def test_changes_on_all_nodes(self) -> None:
         self.grid.write(K - 100, bytes(200))
         with self.grid.watch(100, 2 * K - 200) as watch:
             parts = sorted((watch.next() for _ in range(4)), key=lambda change: change.address)
-            self.assertEqual([(part.kind, part.node, part.address) for part in parts],
-                             [(mcomp.ChangeKind.BEGIN, node, at) for node, at in ((0, 100), (0, 4 << 20), (1, K), (1, K + (4 << 20)))])
+            self.assertEqual(
+                [(part.kind, part.node, part.address) for part in parts],
+                [
+                    (mcomp.ChangeKind.BEGIN, node, at)
+                    for node, at in ((0, 100), (0, 4 << 20), (1, K), (1, K + (4 << 20)))
+                ],
+            )
             self.assertEqual(sum(part.length for part in parts), 2 * K - 200)
             for address, data in ((K - 2, b"ab"), (K, b"cd"), (4 << 20, b"e" * 20)):
                 self.grid.write(address, data)
-                self.assertEqual(watch.next(), mcomp.Change(mcomp.ChangeKind.BYTES, address // K, address, len(data), bytes(len(data)), data, 1))
-            self.assertEqual(watch.bytes[K - 102:K - 98], b"abcd")
+                self.assertEqual(
+                    watch.next(),
+                    mcomp.Change(mcomp.ChangeKind.BYTES, address // K, address, len(data), bytes(len(data)), data, 1),
+                )
+            self.assertEqual(watch.bytes[K - 102 : K - 98], b"abcd")
             self.grid.write(0, b"outside")
             self.assertRaises(mcomp.TimedOut, watch.next, timeout=0)
 
@@ -53,7 +64,9 @@ class Watches(unittest.TestCase):
         writes = next(one for one in self.grid.stats(1) if one.operation == "write")
         self.assertEqual((writes.latency.count, writes.count.errors), (writes.count.count, 0))
         found = self.grid.diagnose(0)
-        self.assertEqual(([peer.node for peer in found.peers], found.config_hash), ([1], self.grid.diagnose(1).config_hash))
+        self.assertEqual(
+            ([peer.node for peer in found.peers], found.config_hash), ([1], self.grid.diagnose(1).config_hash)
+        )
         self.assertGreater(found.peers[0].round_trip_ns, 0)
         status = self.grid.status(0)
         self.assertEqual((status.secure, status.partial), (self.real.tls, False))
@@ -78,6 +91,7 @@ class Watches(unittest.TestCase):
         async def read() -> bytes:
             async with await mcomp.aio.Grid.connect(addresses[0], timeout=PATIENCE_S) as grid:
                 return await grid.read(K - 2, 4)
+
         self.assertEqual(asyncio.run(read()), b"abcd")
         with self.assertRaisesRegex(mcomp.InvalidArgument, "in their order"):
             mcomp.Grid.connect(*reversed(addresses), timeout=PATIENCE_S)
@@ -88,6 +102,7 @@ class Watches(unittest.TestCase):
                 mcomp.Grid.connect("127.0.0.1:1", timeout=timeout)
             assert_answered(caught.exception)
             self.assertIn("refused", str(caught.exception))
+
         with_short_timeout(self, fail)
 
     def test_watch_survives_lost_server_and_lost_memory(self) -> None:
@@ -130,6 +145,7 @@ class Watches(unittest.TestCase):
                 ends.extend(other)
             except mcomp.Closed as error:
                 ends.append(error)
+
         thread = threading.Thread(target=wait, daemon=True)
         thread.start()
         wait_until(lambda: ends)
@@ -173,6 +189,7 @@ class Watches(unittest.TestCase):
                     self.assertEqual((await watch.next()).after, b"r")
                 with self.assertRaises(mcomp.Closed):
                     await watch.next()
+
         self.grid.write(K - 1, bytes(2))
         asyncio.run(use())
 
@@ -184,11 +201,16 @@ class Watches(unittest.TestCase):
 
     def test_find_differences(self) -> None:
         before = bytes(4096)
-        for places, found in (((), []), ((0, 4095), [(0, 1), (4095, 4096)]), ((5, 14), [(5, 15)]), ((5, 15), [(5, 6), (15, 16)]),
-                              (range(0, 100, 10), [(0, 1), (10, 11), (20, 21), (30, 91)])):
+        for places, found in (
+            ((), []),
+            ((0, 4095), [(0, 1), (4095, 4096)]),
+            ((5, 14), [(5, 15)]),
+            ((5, 15), [(5, 6), (15, 16)]),
+            (range(0, 100, 10), [(0, 1), (10, 11), (20, 21), (30, 91)]),
+        ):
             after = bytearray(before)
             for at in places:
-                after[at] = 0xff
+                after[at] = 0xFF
             self.assertEqual(watch_state.find_differences(before, bytes(after)), found)
 
 

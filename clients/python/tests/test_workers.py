@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Workers: priorities, nodes that are down, and stopping at each point of a job's life. test/clients/shutdown.py stops them under load."""
+"""Workers: priorities, nodes that are down, and stopping at each point of a job's life. test/clients/shutdown.py stops
+them under load."""
+
 import asyncio
 import contextlib
 import io
@@ -25,7 +27,10 @@ from mcomp import aio
 from mcomp._structures import leases, shutdown
 
 MIB, DAY_S = 1 << 20, 86400
-BYTECODE_CACHE = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": os.path.join(os.path.dirname(real.program("mcomp")), "..", "..", "clients", "pycache")}
+BYTECODE_CACHE = {
+    "PYTHONDONTWRITEBYTECODE": "",
+    "PYTHONPYCACHEPREFIX": os.path.join(os.path.dirname(real.program("mcomp")), "..", "..", "clients", "pycache"),
+}
 PRELUDE = f"""
 import asyncio, os, signal, sys, threading
 import mcomp, mcomp.aio
@@ -47,9 +52,14 @@ def running_loops():
 
 
 def is_idle():
-    """Returns true if the only worker of this process has tried all its queues, or has sent the take for its only one."""
-    return any(len(loop.watches) == len(loop.sources) or len(loop.sources) == 1 and getattr(getattr(loop.lease, "plan", None), "name", None)
-               for loop in running_loops())
+    """Returns true if the only worker of this process has tried all its queues, or has sent the take for its only
+    one."""
+    return any(
+        len(loop.watches) == len(loop.sources)
+        or len(loop.sources) == 1
+        and getattr(getattr(loop.lease, "plan", None), "name", None)
+        for loop in running_loops()
+    )
 
 
 class Base(unittest.TestCase):
@@ -57,7 +67,8 @@ class Base(unittest.TestCase):
         self.real = self.enterContext(real.Grid(nodes=2, segment_size=8 * MIB))
         self.options = {"config": self.real.config, "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
         self.grid = self.enterContext(mcomp.Grid(**self.options))
-        self.high, self.low = (self.create_queue(name, node) for node, name in enumerate(("high", "low")))  # the region directory is on node 1
+        # the region directory is on node 1
+        self.high, self.low = (self.create_queue(name, node) for node, name in enumerate(("high", "low")))
 
     def create_queue(self, name, node):
         self.grid.create_region(f"jobs/{name}", MIB, node=node)
@@ -100,6 +111,7 @@ class Blocking(Base):
             seen.append((job.queue, job.data))
             if job.data == 1:
                 self.high.put(3)
+
         result = self.start(["high", "low"], work, hooks=[Counter()])
         wait_until(lambda: is_idle() or result.done())
         for _ in range(50):
@@ -138,6 +150,7 @@ class Blocking(Base):
     def test_a_function_that_does_not_do_the_work_completes_no_job(self):
         def generator(_):
             yield
+
         self.high.put("x")
         self.assertRaises(TypeError, self.run_worker, ["high"], generator, self.options)
         logging.disable()
@@ -147,7 +160,8 @@ class Blocking(Base):
         self.assertEqual(([job.error[:9] for job in self.high.failed()], stderr.getvalue()), (["TypeError"], ""))
 
     def test_a_job_that_arrives_at_the_stop_is_back_when_the_loop_ends(self):
-        self.enterContext(mock.patch.object(leases._Renewer, "_check"))  # only the loop itself is left to return the job
+        # only the loop itself is left to return the job
+        self.enterContext(mock.patch.object(leases._Renewer, "_check"))
         self.enterContext(mock.patch.object(leases._Renewer, "return_jobs"))
         result = self.start(["high"], self.fail)
         wait_until(lambda: is_idle() or result.done())
@@ -166,6 +180,7 @@ class Asyncio(Blocking):
                 self.worker = grid.worker(*(grid.jobs(name, lease=DAY_S) for name in names), grace=DAY_S)
                 await self.worker.run(function)
                 self.assertEqual(len(asyncio.all_tasks()), 1)
+
         asyncio.run(main())
 
     def test_a_job_that_awaits_a_cancelled_task_fails(self):
@@ -176,6 +191,7 @@ class Asyncio(Blocking):
             task = asyncio.create_task(asyncio.Event().wait())
             task.cancel()
             await task
+
         self.high.put("poison")
         self.high.put("last")
         with self.assertLogs("mcomp", logging.ERROR):
@@ -188,6 +204,7 @@ class AnyInstant(Base):
         def stop_at(point, worker):
             points = itertools.count()
             return lambda _frame, event, _: worker.stop() if event == "call" and next(points) == point else None
+
         for point in itertools.count(step=11):
             self.high.put(point)
             worker, seen = self.grid.worker(self.high, grace=DAY_S), []
@@ -216,12 +233,14 @@ class AnyInstant(Base):
                     await asyncio.wait([task])
                     self.assertEqual(task.cancelled(), cancels)
                     self.assert_unused(1 - len(seen))
+
         for cancels in (False, True):
             asyncio.run(main(cancels))
 
     def test_handlers_are_installed_only_while_a_worker_runs(self):
         def handlers():
             return [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT, signal.SIGURG)]
+
         before = handlers()
         self.high.put("x")
         for job in self.grid.worker(self.high):
@@ -253,6 +272,7 @@ class AnyInstant(Base):
             with mcomp.Grid(**options) as grid:
                 worker = grid.worker(grid.jobs("high", lease=DAY_S), grace=0.2)
                 worker.run(lambda _: work(worker))
+
         for function in (run, lambda options: asyncio.run(run_async(options))):
             self.high.put("x")
             with self.assertLogs("mcomp", logging.WARNING) as logs:
@@ -267,9 +287,25 @@ class Signals(Base):
         """Starts a program, and waits until it says that its jobs are running."""
         for _ in range(jobs):
             self.high.put("x")
-        command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)]  # fork() may warn
-        process = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0,
-                                                     env={**os.environ, "PYTHONPATH": str(support.PACKAGE), **BYTECODE_CACHE}))
+        # fork() may warn
+        command = [
+            sys.executable,
+            "-W",
+            "ignore::DeprecationWarning",
+            "-c",
+            PRELUDE + textwrap.dedent(text),
+            str(self.real.config),
+        ]
+        process = self.enterContext(
+            subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                bufsize=0,
+                env={**os.environ, "PYTHONPATH": str(support.PACKAGE), **BYTECODE_CACHE},
+            )
+        )
         self.addCleanup(process.kill)
         for _ in range(jobs):
             self.expect(process, "running")
@@ -285,8 +321,16 @@ class Signals(Base):
         self.assertEqual((*process.communicate(timeout=PATIENCE_S), process.returncode), (output.encode(), b"", status))
 
     def test_the_running_job_is_finished_and_the_programs_handler_is_called(self):
-        blocking, with_asyncio = "(own := worker(mcomp.Grid(**OPTIONS))).run(work)", "asyncio.run((own := worker(mcomp.aio.Grid(**OPTIONS))).run(work))"
-        for number, text in ((signal.SIGINT, blocking), (signal.SIGTERM, blocking), (signal.SIGINT, with_asyncio), (signal.SIGTERM, with_asyncio)):
+        blocking, with_asyncio = (
+            "(own := worker(mcomp.Grid(**OPTIONS))).run(work)",
+            "asyncio.run((own := worker(mcomp.aio.Grid(**OPTIONS))).run(work))",
+        )
+        for number, text in (
+            (signal.SIGINT, blocking),
+            (signal.SIGTERM, blocking),
+            (signal.SIGINT, with_asyncio),
+            (signal.SIGTERM, with_asyncio),
+        ):
             process = self.start(f"""
                 signal.signal(signal.SIGTERM, lambda *_: (say("handler"), sys.exit(3)))
                 def work(_):
@@ -333,12 +377,16 @@ class Signals(Base):
             self.assert_unused()
 
     def test_jobs_that_cannot_be_interrupted_are_returned(self):
-        """One runs in another thread. The main thread's is in a C function that does not return for signals, so no Python handler runs."""
-        process = self.start("""
+        """One runs in another thread. The main thread's is in a C function that does not return for signals, so no
+        Python handler runs."""
+        process = self.start(
+            """
             import ctypes
             shared = worker(mcomp.Grid(**OPTIONS), 0.1)
             threading.Thread(target=shared.run, args=(hang,), daemon=True).start()
-            shared.run(lambda _: ctypes.CDLL(None).system(b"echo running; read line"))""", jobs=2)
+            shared.run(lambda _: ctypes.CDLL(None).system(b"echo running; read line"))""",
+            jobs=2,
+        )
         process.terminate()
         wait_until(lambda: self.high.counts().waiting == 2)
         self.finish(process)
@@ -361,7 +409,10 @@ class Signals(Base):
         process.stdin.write(b"\n")
         self.expect(process, "running")
         process.terminate()
-        self.assertEqual((process.wait(PATIENCE_S), self.high.counts(), self.low.counts()), (-signal.SIGTERM, (0, 0, 0, 0), (0, 0, 0, 0)))
+        self.assertEqual(
+            (process.wait(PATIENCE_S), self.high.counts(), self.low.counts()),
+            (-signal.SIGTERM, (0, 0, 0, 0), (0, 0, 0, 0)),
+        )
 
     def test_a_forked_child_has_its_own_signals_and_is_no_worker(self):
         process = self.start("""

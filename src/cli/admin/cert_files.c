@@ -22,7 +22,8 @@
 
 static enum mcomp_status fail_path_too_long(struct err *err)
 {
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes: give it a shorter one in the section security",
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "the path of a certificate is longer than %u bytes: give it a shorter one in the section security",
                    CONFIG_PATH_BYTES - 1);
 }
 
@@ -40,11 +41,14 @@ enum mcomp_status cert_files_ca_paths(const struct config *config, struct cert_p
     snprintf(paths->cert, sizeof paths->cert, "%s", ca);
     int n = snprintf(paths->key, sizeof paths->key, "%.*s.key", stem, ca);
     if (strcmp(paths->key, ca) == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "security.ca = \"%s\" is to hold a certificate, and its name is that of a key: write ca.crt", ca);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "security.ca = \"%s\" is to hold a certificate, and its name is that of a key: write ca.crt",
+                       ca);
     return (size_t)n < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
-enum mcomp_status cert_files_identity_paths(const struct config *config, const struct identity *identity, struct cert_paths *paths, struct err *err)
+enum mcomp_status cert_files_identity_paths(const struct config *config, const struct identity *identity,
+                                            struct cert_paths *paths, struct err *err)
 {
     if (identity->role == IDENTITY_NODE)
         return config_security_file(config->security.cert, identity->node, paths->cert) &&
@@ -53,7 +57,8 @@ enum mcomp_status cert_files_identity_paths(const struct config *config, const s
                    : fail_path_too_long(err);
     const char *role = identity->role == IDENTITY_ADMIN ? "admin" : "user";
     int dir = dirname_length(config->security.ca);
-    int cert = snprintf(paths->cert, sizeof paths->cert, "%.*s%s-%s.crt", dir, config->security.ca, role, identity->name);
+    int cert =
+        snprintf(paths->cert, sizeof paths->cert, "%.*s%s-%s.crt", dir, config->security.ca, role, identity->name);
     int key = snprintf(paths->key, sizeof paths->key, "%.*s%s-%s.key", dir, config->security.ca, role, identity->name);
     return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
@@ -63,7 +68,8 @@ enum mcomp_status cert_files_default_paths(const char *grid, struct cert_paths *
     const char *dir = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
     bool given = dir && *dir;
     if (!given && !(home && *home))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "HOME is not set, so there is no directory for your own certificate: omit --mine");
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "HOME is not set, so there is no directory for your own certificate: omit --mine");
     const char *base = given ? dir : home, *below = given ? "" : "/.config";
     int cert = snprintf(paths->cert, sizeof paths->cert, "%s%s/mcomp/%s.crt", base, below, grid);
     int key = snprintf(paths->key, sizeof paths->key, "%s%s/mcomp/%s.key", base, below, grid);
@@ -98,7 +104,8 @@ static enum mcomp_status create_parent_directories(const char *path, struct err 
     return MCOMP_OK;
 }
 
-/** If running as root, gives the file the owner of the file that it replaces, or else `owner`. Returns false on error. */
+/** If running as root, gives the file the owner of the file that it replaces, or else `owner`. Returns false on
+ *  error. */
 static bool set_owner(int fd, const char *path, uint32_t owner)
 {
     struct stat old;
@@ -109,7 +116,8 @@ static bool set_owner(int fd, const char *path, uint32_t owner)
     return owner == UINT32_MAX || fchown(fd, owner, (gid_t)-1) == 0;
 }
 
-static enum mcomp_status write_temp_file(struct temp_file *temp_file, const struct pem_buffer *pem, mode_t mode, uint32_t owner, struct err *err)
+static enum mcomp_status write_temp_file(struct temp_file *temp_file, const struct pem_buffer *pem, mode_t mode,
+                                         uint32_t owner, struct err *err)
 {
     enum mcomp_status code = create_parent_directories(temp_file->path, err);
     if (code != MCOMP_OK)
@@ -132,7 +140,8 @@ static enum mcomp_status publish_temp_file(struct temp_file *temp_file, bool rep
     temp_file->written = result == DURABLE_NOT_RENAMED;
     if (result == DURABLE_NOT_RENAMED && errno == EEXIST)
         return err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", temp_file->path);
-    return result == DURABLE_OK ? MCOMP_OK : err_path(err, errno, temp_file->path, "cannot give %s its name", temp_file->path);
+    return result == DURABLE_OK ? MCOMP_OK
+                                : err_path(err, errno, temp_file->path, "cannot give %s its name", temp_file->path);
 }
 
 static enum mcomp_status refuse_existing(const char *path, struct err *err)
@@ -141,8 +150,8 @@ static enum mcomp_status refuse_existing(const char *path, struct err *err)
     return lstat(path, &info) == 0 ? err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", path) : MCOMP_OK;
 }
 
-enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct pem_buffer *cert, const struct pem_buffer *key, bool replace, uint32_t owner,
-                                   struct err *err)
+enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct pem_buffer *cert,
+                                   const struct pem_buffer *key, bool replace, uint32_t owner, struct err *err)
 {
     struct temp_file certificate = {.path = paths->cert}, secret = {.path = paths->key};
     enum mcomp_status code = replace ? MCOMP_OK : refuse_existing(paths->cert, err);
@@ -174,7 +183,8 @@ struct cert_search {
     size_t count, capacity;
 };
 
-/** Adds the certificate at `path` to the results, unless it is a duplicate or unreadable. Returns false if out of memory. */
+/** Adds the certificate at `path` to the results, unless it is a duplicate or unreadable. Returns false if out of
+ *  memory. */
 static bool add_certificate(struct cert_search *search, const char *path)
 {
     for (size_t i = 0; i < search->count; i++) {
@@ -191,7 +201,8 @@ static bool add_certificate(struct cert_search *search, const char *path)
     }
     struct cert_file *cert_file = &search->found[search->count];
     if ((size_t)snprintf(cert_file->path, sizeof cert_file->path, "%s", path) < sizeof cert_file->path &&
-        certificate_inspect(path, search->config->security.ca, search->config->grid, &cert_file->info, NULL) == MCOMP_OK)
+        certificate_inspect(path, search->config->security.ca, search->config->grid, &cert_file->info, NULL) ==
+            MCOMP_OK)
         search->count++;
     return true;
 }
@@ -233,13 +244,15 @@ static bool add_ca_directory(struct cert_search *search)
     return ok;
 }
 
-enum mcomp_status cert_files_find(const struct config *config, struct cert_file **cert_file, size_t *count, struct err *err)
+enum mcomp_status cert_files_find(const struct config *config, struct cert_file **cert_file, size_t *count,
+                                  struct err *err)
 {
     struct cert_search search = {.config = config};
     struct cert_paths paths;
     bool ok = add_certificate(&search, config->security.ca) && add_ca_directory(&search);
     for (uint32_t i = 0; i < config_listed_nodes(config) && ok; i++) {
-        if (cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) == MCOMP_OK)
+        if (cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) ==
+            MCOMP_OK)
             ok = add_certificate(&search, paths.cert);
     }
     if (ok && cert_files_default_paths(config->grid, &paths, NULL) == MCOMP_OK)

@@ -15,8 +15,9 @@
 #include "cli/output/output.h"
 
 #define NS_PER_S 1000000000u
-#define DATE_BYTES 10           /* Length of a date such as 2027-12-21. */
-#define RENEW_WITHIN_DAYS 60    /* Renew this many days before expiry, which is before `mcomp doctor` and the log start to warn. */
+#define DATE_BYTES 10 /* Length of a date such as 2027-12-21. */
+/* Renew this many days before expiry, which is before `mcomp doctor` and the log start to warn. */
+#define RENEW_WITHIN_DAYS 60
 #define DAY_S INT64_C(86400)
 #define NO_OWNER UINT32_MAX
 
@@ -24,31 +25,44 @@ struct cert_context;
 
 struct cert_settings {
     enum mcomp_status (*action)(struct cert_context *context, struct err *err);
-    const char *role;    /* "user" or "admin". */
-    const char *subject; /* The command's operand. */
-    const char *names;   /* Extra host names, for tools that verify them. */
+    const char *role;     /* "user" or "admin". */
+    const char *subject;  /* The command's operand. */
+    const char *names;    /* Extra host names, for tools that verify them. */
     uint64_t days, owner; /* `owner` is NO_OWNER if not given. */
     bool replace, mine, all;
 };
 
-#define DAYS_OPTION(text)                                                                                                    \
-    {.name = "days", .kind = ARG_COUNT, .value = "N", .min = 1, .max = ISSUE_DAYS_MAX, .offset = offsetof(struct cert_settings, days), .help = (text)}
-#define REPLACE_OPTION                                                                                                       \
-    {.name = "replace", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, replace),                                 \
+#define DAYS_OPTION(text)                            \
+    {.name = "days",                                 \
+     .kind = ARG_COUNT,                              \
+     .value = "N",                                   \
+     .min = 1,                                       \
+     .max = ISSUE_DAYS_MAX,                          \
+     .offset = offsetof(struct cert_settings, days), \
+     .help = (text)}
+#define REPLACE_OPTION                                  \
+    {.name = "replace",                                 \
+     .kind = ARG_FLAG,                                  \
+     .offset = offsetof(struct cert_settings, replace), \
      .help = "replace the existing key and certificate with\nnew ones"}
 
-#define OWNER_OPTION                                                                                                         \
-    {.name = "owner", .kind = ARG_COUNT, .value = "UID", .min = 0, .max = UINT32_MAX - 1, .offset = offsetof(struct cert_settings, owner), \
+#define OWNER_OPTION                                  \
+    {.name = "owner",                                 \
+     .kind = ARG_COUNT,                               \
+     .value = "UID",                                  \
+     .min = 0,                                        \
+     .max = UINT32_MAX - 1,                           \
+     .offset = offsetof(struct cert_settings, owner), \
      .help = "ID of the user who will own the files, such as\n7100 for containers; requires root"}
 
 /** State of a running cert command. */
 struct cert_context {
     const struct cli *cli;
     const struct cert_settings *settings;
-    struct config config;         /* Owned. */
+    struct config config; /* Owned. */
     struct cert_paths authority;
-    struct issuer *issuer;        /* Owned. NULL if the command does not need the CA key. */
-    json_t *issued;                 /* Owned. The issued certificates, for --json. */
+    struct issuer *issuer; /* Owned. NULL if the command does not need the CA key. */
+    json_t *issued;        /* Owned. The issued certificates, for --json. */
 };
 
 /* ---- output ---- */
@@ -72,8 +86,10 @@ static void report_issued(struct cert_context *context, const struct cert_paths 
         identity_text(&info.identity, subject);
     format_date(info.identity.not_after_s, until);
     if (context->cli->json)
-        json_array_append_new(context->issued, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", subject, "cert", output_json_text(paths->cert), "key",
-                                                         key ? output_json_text(paths->key) : json_null(), "serial", info.identity.serial, "not_after",
+        json_array_append_new(context->issued, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", subject, "cert",
+                                                         output_json_text(paths->cert), "key",
+                                                         key ? output_json_text(paths->key) : json_null(), "serial",
+                                                         info.identity.serial, "not_after",
                                                          output_json_number((uint64_t)info.identity.not_after_s)));
     else if (key)
         printf("%s, until %s:\n  %s\n  %s\n", subject, until, paths->cert, paths->key);
@@ -95,7 +111,9 @@ static void PRINTF_LIKE(2, 3) print_hint(const struct cert_context *context, con
 static void print_tls_hint(const struct cert_context *context)
 {
     if (!context->config.security.on)
-        print_hint(context, "To switch TLS on, add the line 'security { }' to %s on all machines, and restart the servers.\n", context->config.path);
+        print_hint(context,
+                   "To switch TLS on, add the line 'security { }' to %s on all machines, and restart the servers.\n",
+                   context->config.path);
 }
 
 /* ---- issuing ---- */
@@ -116,18 +134,24 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     char text[192];
     if (code != MCOMP_ALREADY_EXISTS)
         return code;
-    snprintf(text, sizeof text, ": 'mcomp cert renew %s' extends it, --replace creates a new key and certificate", name);
+    snprintf(text, sizeof text, ": 'mcomp cert renew %s' extends it, --replace creates a new key and certificate",
+             name);
     err_append(err, text);
     return code;
 }
 
-/** Reports the serial number of the certificate that the last issued one has overwritten, because no file records it any more. */
+/** Reports the serial number of the certificate that the last issued one has overwritten, because no file records it
+ *  any more. */
 static void report_replaced(struct cert_context *context, const char *serial)
 {
     if (context->cli->json)
-        json_object_set_new(json_array_get(context->issued, json_array_size(context->issued) - 1), "replaced_serial", json_string(serial));
-    print_hint(context, "The replaced certificate stays valid until it expires. To revoke it, install the new files, add its serial number to %s on all\n"
-                        "machines, and reload the services:\n  security { revoked = \"%s\" }\n", context->config.path, serial);
+        json_object_set_new(json_array_get(context->issued, json_array_size(context->issued) - 1), "replaced_serial",
+                            json_string(serial));
+    print_hint(
+        context,
+        "The replaced certificate stays valid until it expires. To revoke it, install the new files, add its serial number to %s on all\n"
+        "machines, and reload the services:\n  security { revoked = \"%s\" }\n",
+        context->config.path, serial);
 }
 
 static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *identity, struct err *err)
@@ -137,20 +161,27 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     char hosts[ISSUE_NAMES_BYTES];
     bool node = identity->role == IDENTITY_NODE;
     const char *given = context->settings->names;
-    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[identity->node].address.host : "", node && given ? "," : "", given ? given : "");
+    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[identity->node].address.host : "",
+             node && given ? "," : "", given ? given : "");
     char *zone = strchr(hosts, '%'); /* An IPv6 zone ID is meaningless on other hosts. */
     if (zone)
         memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
-    const struct certificate_spec spec = {.identity = *identity, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
-    uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner : node ? cert_files_daemon_uid(&context->config) : NO_OWNER;
+    const struct certificate_spec spec = {
+        .identity = *identity, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
+    uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner
+                     : node                               ? cert_files_daemon_uid(&context->config)
+                                                          : NO_OWNER;
     if (context->settings->owner != NO_OWNER && owner != geteuid() && geteuid() != 0)
-        return err_set(err, MCOMP_PERMISSION_DENIED, "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
-    enum mcomp_status code =
-        context->settings->mine ? cert_files_default_paths(context->config.grid, &paths, err) : cert_files_identity_paths(&context->config, identity, &paths,
-                                                                                                                          err);
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
+    enum mcomp_status code = context->settings->mine
+                                 ? cert_files_default_paths(context->config.grid, &paths, err)
+                                 : cert_files_identity_paths(&context->config, identity, &paths, err);
     struct certificate_info old;
-    bool has_old = code == MCOMP_OK && context->settings->replace &&
-                   certificate_inspect(paths.cert, context->authority.cert, context->config.grid, &old, NULL) == MCOMP_OK && old.identity.serial[0];
+    bool has_old =
+        code == MCOMP_OK && context->settings->replace &&
+        certificate_inspect(paths.cert, context->authority.cert, context->config.grid, &old, NULL) == MCOMP_OK &&
+        old.identity.serial[0];
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
@@ -167,7 +198,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
 static enum mcomp_status run_init(struct cert_context *context, struct err *err)
 {
     struct pem_buffer cert = {0}, key = {0};
-    enum mcomp_status code = issue_ca_certificate(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
+    enum mcomp_status code =
+        issue_ca_certificate(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&context->authority, &cert, &key, context->settings->replace, UINT32_MAX, err);
     pem_buffer_free(&cert);
@@ -175,9 +207,10 @@ static enum mcomp_status run_init(struct cert_context *context, struct err *err)
     if (code != MCOMP_OK)
         return add_remedy(code, "ca", err);
     report_issued(context, &context->authority, true);
-    print_hint(context,
-               "Copy the first file to all machines of the grid and of its clients. The second signs certificates: keep it here, and copy it nowhere.\n"
-                 "Next: mcomp cert node\n");
+    print_hint(
+        context,
+        "Copy the first file to all machines of the grid and of its clients. The second signs certificates: keep it here, and copy it nowhere.\n"
+        "Next: mcomp cert node\n");
     return MCOMP_OK;
 }
 
@@ -185,9 +218,13 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
 {
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
-    if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK || number >= config_listed_nodes(&context->config))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a node of the grid: use a number from 0 to %" PRIu32 ", or nothing for all nodes. To add a "
-                       "node, first append its added_node section", text_quote(context->settings->subject, quoted), config_listed_nodes(&context->config) - 1);
+    if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK ||
+        number >= config_listed_nodes(&context->config))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is not a node of the grid: use a number from 0 to %" PRIu32
+                       ", or nothing for all nodes. To add a "
+                       "node, first append its added_node section",
+                       text_quote(context->settings->subject, quoted), config_listed_nodes(&context->config) - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
 }
@@ -207,15 +244,19 @@ static enum mcomp_status run_node(struct cert_context *context, struct err *err)
         code = issue_and_write(context, &identity, err);
         issued += code == MCOMP_OK;
         if (code == MCOMP_ALREADY_EXISTS && !context->settings->subject)
-            print_hint(context, "node %" PRIu32 ": %s\n", identity.node, err->text); /* Continue with the other nodes. */
+            /* Continue with the other nodes. */
+            print_hint(context, "node %" PRIu32 ": %s\n", identity.node, err->text);
         else if (code != MCOMP_OK)
             return add_remedy(code, format_short_name(&identity, text), err);
     }
     if (issued == 0)
         return MCOMP_OK;
-    print_hint(context, "Copy the files of each node, and %s, to the same place on its machine.\n", context->authority.cert);
+    print_hint(context, "Copy the files of each node, and %s, to the same place on its machine.\n",
+               context->authority.cert);
     print_tls_hint(context);
-    print_hint(context, "Next: %s\n", first < context->config.nodes ? "mcomp cert admin NAME --mine" : "copy mcomp.cfg to all nodes, and start the new one");
+    print_hint(context, "Next: %s\n",
+               first < context->config.nodes ? "mcomp cert admin NAME --mine"
+                                             : "copy mcomp.cfg to all nodes, and start the new one");
     return MCOMP_OK;
 }
 
@@ -223,14 +264,21 @@ static void print_user_hints(const struct cert_context *context, const struct id
 {
     const struct config_user *user = config_user_find(&context->config, identity->name);
     if (!context->settings->mine)
-        print_hint(context, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
-                   context->authority.cert, context->config.grid);
+        print_hint(
+            context,
+            "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
+            context->authority.cert, context->config.grid);
     if (identity->role == IDENTITY_USER && !user)
-        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  to %s, and send "
-                   "the servers SIGHUP.\n", identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app", context->config.path);
+        print_hint(
+            context,
+            "The user may do nothing yet: add a line such as  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  to %s, and send "
+            "the servers SIGHUP.\n",
+            identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app", context->config.path);
     else if (identity->role == IDENTITY_USER && user->serial[0])
-        print_hint(context, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
-                   context->config.path, user->serial);
+        print_hint(context,
+                   "Line %" PRIu32
+                   " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n",
+                   user->line, context->config.path, user->serial);
     print_tls_hint(context);
 }
 
@@ -238,9 +286,11 @@ static enum mcomp_status run_user(struct cert_context *context, struct err *err)
 {
     char uri[GRID_NAME_BYTES_MAX + TEXT_QUOTE_BYTES + 32], quoted[TEXT_QUOTE_BYTES], text[IDENTITY_TEXT_BYTES];
     struct identity identity;
-    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role, context->settings->subject);
+    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role,
+                     context->settings->subject);
     if ((size_t)n >= sizeof uri || identity_parse(&identity, uri, (size_t)n, NULL) != MCOMP_OK)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a valid name: use 1 to 64 letters, digits and . _ - with no leading dot, such as ana",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is not a valid name: use 1 to 64 letters, digits and . _ - with no leading dot, such as ana",
                        text_quote(context->settings->subject, quoted));
     enum mcomp_status code = issue_and_write(context, &identity, err);
     if (code != MCOMP_OK)
@@ -255,21 +305,26 @@ static enum mcomp_status run_user(struct cert_context *context, struct err *err)
 static bool matches_name(const struct cert_file *cert_file, const char *name)
 {
     char text[IDENTITY_TEXT_BYTES];
-    return strcmp(cert_file->path, name) == 0 || strcmp(cert_file->info.authority ? "ca" : format_short_name(&cert_file->info.identity, text), name) == 0;
+    return strcmp(cert_file->path, name) == 0 ||
+           strcmp(cert_file->info.authority ? "ca" : format_short_name(&cert_file->info.identity, text), name) == 0;
 }
 
-/** Returns true if the certificate is due for renewal. The CA is due earlier, because it must outlive the certificates that it issues. */
+/** Returns true if the certificate is due for renewal. The CA is due earlier, because it must outlive the certificates
+ *  that it issues. */
 static bool is_due_for_renewal(const struct cert_file *cert_file)
 {
     int64_t left = cert_file->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
     return left < DAY_S * (cert_file->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
-static enum mcomp_status renew_certificate(struct cert_context *context, const struct cert_file *cert_file, struct err *err)
+static enum mcomp_status renew_certificate(struct cert_context *context, const struct cert_file *cert_file,
+                                           struct err *err)
 {
     struct pem_buffer cert;
     struct cert_paths paths = {0};
-    uint32_t days = context->settings->days ? (uint32_t)context->settings->days : cert_file->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
+    uint32_t days = context->settings->days     ? (uint32_t)context->settings->days
+                    : cert_file->info.authority ? ISSUE_AUTHORITY_DAYS
+                                                : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", cert_file->path);
     enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
     if (code == MCOMP_OK)
@@ -277,7 +332,8 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
     pem_buffer_free(&cert);
     if (code == MCOMP_OK)
         report_issued(context, &paths, false);
-    if (code == MCOMP_OK && cert_file->info.authority) { /* Reload the CA, so that the remaining certificates are limited by its new expiry date. */
+    /* Reload the CA, so that the remaining certificates are limited by its new expiry date. */
+    if (code == MCOMP_OK && cert_file->info.authority) {
         issuer_close(context->issuer);
         context->issuer = NULL;
         code = issuer_open(&context->issuer, context->authority.cert, context->authority.key, err);
@@ -295,7 +351,8 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
     if (code != MCOMP_OK)
         return code;
     for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
-        if (subject ? !matches_name(&cert_file[i], subject) : !context->settings->all && !is_due_for_renewal(&cert_file[i]))
+        if (subject ? !matches_name(&cert_file[i], subject)
+                    : !context->settings->all && !is_due_for_renewal(&cert_file[i]))
             continue;
         code = renew_certificate(context, &cert_file[i], err);
         renewed += code == MCOMP_OK;
@@ -308,12 +365,15 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
     if (code != MCOMP_OK)
         return code;
     if (subject && renewed == 0)
-        return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(subject, quoted));
+        return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all",
+                       text_quote(subject, quoted));
     if (renewed == 0)
         print_hint(context, "Nothing expires within %d days.\n", RENEW_WITHIN_DAYS);
     else
-        print_hint(context, "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
-                     "themselves.\n");
+        print_hint(
+            context,
+            "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
+            "themselves.\n");
     return MCOMP_OK;
 }
 
@@ -342,11 +402,12 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     return code == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
-static const struct cert_settings init_defaults = {.action = run_init, .days = ISSUE_AUTHORITY_DAYS, .owner = NO_OWNER},
-                                  node_defaults = {.action = run_node, .days = ISSUE_DAYS, .owner = NO_OWNER},
-                                  user_defaults = {.action = run_user, .role = "user", .days = ISSUE_DAYS, .owner = NO_OWNER},
-                                  admin_defaults = {.action = run_user, .role = "admin", .days = ISSUE_DAYS, .owner = NO_OWNER},
-                                  renew_defaults = {.action = run_renew};
+static const struct cert_settings
+    init_defaults = {.action = run_init, .days = ISSUE_AUTHORITY_DAYS, .owner = NO_OWNER},
+    node_defaults = {.action = run_node, .days = ISSUE_DAYS, .owner = NO_OWNER},
+    user_defaults = {.action = run_user, .role = "user", .days = ISSUE_DAYS, .owner = NO_OWNER},
+    admin_defaults = {.action = run_user, .role = "admin", .days = ISSUE_DAYS, .owner = NO_OWNER},
+    renew_defaults = {.action = run_renew};
 
 static const struct arg_spec init_options[] = {
     DAYS_OPTION("how long the CA is valid; default 3650"),
@@ -370,7 +431,10 @@ const struct command command_cert_init = {
 };
 
 static const struct arg_spec node_options[] = {
-    {.name = "name", .kind = ARG_TEXT, .value = "HOST,...", .offset = offsetof(struct cert_settings, names),
+    {.name = "name",
+     .kind = ARG_TEXT,
+     .value = "HOST,...",
+     .offset = offsetof(struct cert_settings, names),
      .help = "host names and addresses for tools that check them,\nbesides the node's address and GRID.mcomp"},
     DAYS_OPTION("how long it is valid; default 365"),
     OWNER_OPTION,
@@ -378,7 +442,11 @@ static const struct arg_spec node_options[] = {
 };
 
 static const struct arg_spec node_operands[] = {
-    {.name = "I", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, subject), .help = "number of the node; default: all nodes"},
+    {.name = "I",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .offset = offsetof(struct cert_settings, subject),
+     .help = "number of the node; default: all nodes"},
 };
 
 const struct command command_cert_node = {
@@ -397,7 +465,9 @@ const struct command command_cert_node = {
 };
 
 static const struct arg_spec user_options[] = {
-    {.name = "mine", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, mine),
+    {.name = "mine",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct cert_settings, mine),
      .help = "put it where the programs of this user on this\nmachine find it: ~/.config/mcomp"},
     DAYS_OPTION("how long it is valid; default 365"),
     OWNER_OPTION,
@@ -405,7 +475,10 @@ static const struct arg_spec user_options[] = {
 };
 
 static const struct arg_spec user_operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct cert_settings, subject), .help = "of the person or program"},
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct cert_settings, subject),
+     .help = "of the person or program"},
 };
 
 const struct command command_cert_user = {
@@ -437,12 +510,18 @@ const struct command command_cert_admin = {
 };
 
 static const struct arg_spec renew_options[] = {
-    {.name = "all", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, all), .help = "renew all certificates that 'mcomp cert list' shows"},
+    {.name = "all",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct cert_settings, all),
+     .help = "renew all certificates that 'mcomp cert list' shows"},
     DAYS_OPTION("how long they are valid; default 365, the\nauthority's 3650"),
 };
 
 static const struct arg_spec renew_operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, subject),
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .offset = offsetof(struct cert_settings, subject),
      .help = "ca, node-0, user-ana ..., or a certificate's path;\ndefault: all that expire soon"},
 };
 

@@ -40,10 +40,11 @@ static int64_t days_left(const struct certificate_info *info)
 static json_t *certificate_json(const char *path, const struct certificate_info *info)
 {
     char who[IDENTITY_TEXT_BYTES];
-    return json_pack("{s:s, s:o, s:s, s:o, s:o, s:b, s:o, s:o, s:o, s:s}", "who", format_subject(info, who), "file", output_json_text(path), "serial",
-                     info->identity.serial, "not_before", output_json_number((uint64_t)info->not_before_s), "not_after",
-                     output_json_number((uint64_t)info->identity.not_after_s), "sound",
-                     !info->problem[0], "problem", output_json_text(info->problem), "names", output_json_text(info->names), "issuer",
+    return json_pack("{s:s, s:o, s:s, s:o, s:o, s:b, s:o, s:o, s:o, s:s}", "who", format_subject(info, who), "file",
+                     output_json_text(path), "serial", info->identity.serial, "not_before",
+                     output_json_number((uint64_t)info->not_before_s), "not_after",
+                     output_json_number((uint64_t)info->identity.not_after_s), "sound", !info->problem[0], "problem",
+                     output_json_text(info->problem), "names", output_json_text(info->names), "issuer",
                      output_json_text(info->issuer), "key", info->key);
 }
 
@@ -64,7 +65,8 @@ static bool fill_row(struct table *table, const struct cert_file *cert_file)
         return false;
     int64_t left = days_left(&cert_file->info);
     snprintf(row[COLUMN_WHO].text, TABLE_CELL_BYTES, "%s", format_subject(&cert_file->info, text));
-    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s", format_time(cert_file->info.identity.not_after_s, text));
+    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s",
+             format_time(cert_file->info.identity.not_after_s, text));
     if (left < 0)
         snprintf(row[COLUMN_DAYS].text, TABLE_CELL_BYTES, "ended");
     else
@@ -135,7 +137,8 @@ static void print_certificate(const char *path, const struct certificate_info *i
 {
     char who[IDENTITY_TEXT_BYTES], from[CLOCK_TEXT_BYTES], to[CLOCK_TEXT_BYTES];
     printf("file     %s\n", path);
-    printf("who      %s%s%s\n", format_subject(info, who), info->identity.grid[0] ? " of grid " : "", info->identity.grid);
+    printf("who      %s%s%s\n", format_subject(info, who), info->identity.grid[0] ? " of grid " : "",
+           info->identity.grid);
     printf("valid    %s to %s\n", format_time(info->not_before_s, from), format_time(info->identity.not_after_s, to));
     printf("serial   %s\n", info->identity.serial);
     printf("key      %s\n", info->key);
@@ -165,7 +168,10 @@ static enum cli_exit run_show(const struct cli *cli, const void *opaque)
 }
 
 static const struct arg_spec show_operands[] = {
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct show_settings, file), .help = "the certificate, in PEM form"},
+    {.name = "FILE",
+     .kind = ARG_FILE,
+     .offset = offsetof(struct show_settings, file),
+     .help = "the certificate, in PEM form"},
 };
 
 const struct command command_cert_show = {

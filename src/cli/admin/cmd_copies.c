@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See docs/run/two-copies.md. */
+/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See
+ *  docs/run/two-copies.md. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -27,12 +28,20 @@ struct copies_settings {
 };
 
 static const struct arg_spec options[] = {
-    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct copies_settings, wait_ns),
+    {.name = "wait",
+     .letter = 'w',
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct copies_settings, wait_ns),
      .help = "wait until each node has two copies, at most this\nlong: 30min, 2h; exit 1 if one has not"},
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "1", .kind = ARG_TEXT, .optional = true, .words = "1", .offset = offsetof(struct copies_settings, number),
+    {.name = "1",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .words = "1",
+     .offset = offsetof(struct copies_settings, number),
      .help = "turn the second copies off; default: only show them"},
 };
 
@@ -54,16 +63,20 @@ struct process_report {
 static void *query_process(void *arg)
 {
     struct process_report *process = arg;
-    process->status = mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
+    process->status =
+        mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
     struct mcomp_error ignored;
-    if (process->status != MCOMP_OK || mcomp_node_journal(process->grid, process->node, &process->journal, process->timeout_ms, &ignored) != MCOMP_OK)
+    if (process->status != MCOMP_OK ||
+        mcomp_node_journal(process->grid, process->node, &process->journal, process->timeout_ms, &ignored) != MCOMP_OK)
         process->journal = (struct mcomp_journal){0};
-    if (!process->journal.state || mcomp_node_disks(process->grid, process->node, &process->disks, process->timeout_ms, &ignored) != MCOMP_OK)
+    if (!process->journal.state ||
+        mcomp_node_disks(process->grid, process->node, &process->disks, process->timeout_ms, &ignored) != MCOMP_OK)
         process->disks = (struct mcomp_disks){0};
     struct mcomp_node_status status;
-    process->is_lost = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_PRIMARY && process->state.copies < 2 &&
-                       mcomp_node_status(process->grid, process->node, &status, process->timeout_ms, &ignored) == MCOMP_OK &&
-                       status.restore_state == MCOMP_RESTORE_STATE_LOST;
+    process->is_lost =
+        process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_PRIMARY && process->state.copies < 2 &&
+        mcomp_node_status(process->grid, process->node, &status, process->timeout_ms, &ignored) == MCOMP_OK &&
+        status.restore_state == MCOMP_RESTORE_STATE_LOST;
     return NULL;
 }
 
@@ -72,7 +85,8 @@ static const char *role_name(const struct process_report *process)
     return process->status != MCOMP_OK ? "unreachable" : copies_role_name(process->state.role);
 }
 
-/** Returns the bytes that process `i` has received while resyncing, as reported by its primary, or 0 if unknown or not resyncing.
+/** Returns the bytes that process `i` has received while resyncing, as reported by its primary, or 0 if unknown or not
+ *  resyncing.
  *  `processes` holds (home, second) pairs. */
 static uint64_t resynced_bytes(const struct process_report *processes, uint32_t i)
 {
@@ -88,20 +102,27 @@ static const char *problem_text(const struct process_report *process, const stru
         return process->error.text;
     if (process->is_lost)
         return "it lost its memory and refuses requests: run 'mcomp recover'";
-    if (partner->is_lost && process->state.role == MCOMP_COPY_ROLE_WAITING && process->journal.state == MCOMP_JOURNAL_STATE_WHOLE)
+    if (partner->is_lost && process->state.role == MCOMP_COPY_ROLE_WAITING &&
+        process->journal.state == MCOMP_JOURNAL_STATE_WHOLE)
         return "it keeps its older copy until the node is recovered";
     /* A process that gets no records cannot tell that its primary is running, and would advise replacing it. */
-    if (partner->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_WAITING && strstr(process->state.text, "replace its machine"))
+    if (partner->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_WAITING &&
+        strstr(process->state.text, "replace its machine"))
         return "it is not in sync, and is waiting for the node's other process to connect";
     if (process->state.role != MCOMP_COPY_ROLE_BACKUP)
         return process->state.text;
-    bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->status == MCOMP_OK && partner->journal.state == MCOMP_JOURNAL_STATE_NONE;
+    bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->status == MCOMP_OK &&
+                     partner->journal.state == MCOMP_JOURNAL_STATE_NONE;
     return is_unused ? "its journal is not used until the node's other process has one too" : "";
 }
 
 enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMN_JOURNAL, COLUMN_SYNC, COLUMNS };
-static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"},
-                                                     {.title = "JOURNAL"}, {.title = "SYNC", .right = true}};
+static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true},
+                                                     {.title = "PROCESS"},
+                                                     {.title = "ROLE"},
+                                                     {.title = "ADDRESS"},
+                                                     {.title = "JOURNAL"},
+                                                     {.title = "SYNC", .right = true}};
 
 static bool has_any_journal(const struct process_report *processes, uint32_t count)
 {
@@ -117,7 +138,8 @@ static void fill_journal(struct table_cell *row, const struct process_report *pr
     char time[UNITS_TEXT_BYTES];
     snprintf(row[COLUMN_JOURNAL].text, TABLE_CELL_BYTES, "%s", journal_state_text(journal, false));
     row[COLUMN_JOURNAL].colour = journal->state == MCOMP_JOURNAL_STATE_WHOLE ? COLOUR_GREEN : COLOUR_YELLOW;
-    snprintf(row[COLUMN_SYNC].text, TABLE_CELL_BYTES, "%s", journal->syncs ? units_format_duration(process->disks.sync_ns / journal->syncs, time) : "-");
+    snprintf(row[COLUMN_SYNC].text, TABLE_CELL_BYTES, "%s",
+             journal->syncs ? units_format_duration(process->disks.sync_ns / journal->syncs, time) : "-");
 }
 
 static bool fill_table(struct table *table, const struct process_report *processes, uint32_t count)
@@ -127,7 +149,8 @@ static bool fill_table(struct table *table, const struct process_report *process
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
-        bool healthy = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY || process->state.role == MCOMP_COPY_ROLE_BACKUP);
+        bool healthy = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY ||
+                                                       process->state.role == MCOMP_COPY_ROLE_BACKUP);
         snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, process->node);
         snprintf(row[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%s", i % 2 ? "second" : "home");
         if (resynced_bytes(processes, i) > 0)
@@ -148,8 +171,9 @@ static json_t *processes_json(const struct process_report *processes, uint32_t c
     json_t *array = json_array();
     for (uint32_t i = 0; i < count; i++) {
         const struct process_report *process = &processes[i];
-        json_t *object = json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role", role_name(process),
-                                   "address", mcomp_node_address(process->grid, process->node));
+        json_t *object =
+            json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role",
+                      role_name(process), "address", mcomp_node_address(process->grid, process->node));
         if (resynced_bytes(processes, i) > 0)
             json_object_set_new(object, "filled", output_json_number(resynced_bytes(processes, i)));
         if (process->status == MCOMP_OK)
@@ -170,7 +194,8 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
     if (cli->json) {
         code = cli_json_done(cli, output_json(processes_json(processes, count)));
     } else {
-        struct table table = {.columns = columns, .column_count = has_any_journal(processes, count) ? COLUMNS : COLUMN_JOURNAL};
+        struct table table = {.columns = columns,
+                              .column_count = has_any_journal(processes, count) ? COLUMNS : COLUMN_JOURNAL};
         if (!cli_print_table(cli, &table, fill_table(&table, processes, count)))
             return CLI_FAILED;
         fflush(stdout);
@@ -180,11 +205,17 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
         if (problem[0])
             cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem);
         const struct process_report *partner = &processes[i ^ 1u];
-        if (strstr(problem, "--salvage") && partner->status == MCOMP_OK && partner->state.role == MCOMP_COPY_ROLE_PRIMARY && !partner->is_lost)
-            cli_message(cli, "node %" PRIu32 " is served by its other process, so do not salvage: stop this one, run 'mcompd --node %" PRIu32 "%s --reset', "
-                        "and start it", processes[i].node, processes[i].node, i % 2 ? " --second" : "");
+        if (strstr(problem, "--salvage") && partner->status == MCOMP_OK &&
+            partner->state.role == MCOMP_COPY_ROLE_PRIMARY && !partner->is_lost)
+            cli_message(cli,
+                        "node %" PRIu32
+                        " is served by its other process, so do not salvage: stop this one, run 'mcompd --node %" PRIu32
+                        "%s --reset', "
+                        "and start it",
+                        processes[i].node, processes[i].node, i % 2 ? " --second" : "");
         if (processes[i].journal.state == MCOMP_JOURNAL_STATE_FAILS)
-            cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node, i % 2 ? "second" : "home", processes[i].journal.text);
+            cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node,
+                        i % 2 ? "second" : "home", processes[i].journal.text);
         if (processes[i].status != MCOMP_OK && code == CLI_DONE)
             code = CLI_UNREACHABLE;
     }
@@ -198,14 +229,16 @@ static bool all_in_sync(const struct process_report *processes, uint32_t count)
         const struct process_report *home = &processes[i], *second = &processes[i + 1];
         if (home->status != MCOMP_OK || second->status != MCOMP_OK)
             return false;
-        const struct process_report *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second, *backup = primary == home ? second : home;
+        const struct process_report *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second,
+                                    *backup = primary == home ? second : home;
         if (primary->state.role != MCOMP_COPY_ROLE_PRIMARY || backup->state.role != MCOMP_COPY_ROLE_BACKUP)
             return false;
     }
     return true;
 }
 
-static enum cli_exit poll_and_show(const struct cli *cli, struct process_report *processes, uint32_t count, uint64_t wait_ns)
+static enum cli_exit poll_and_show(const struct cli *cli, struct process_report *processes, uint32_t count,
+                                   uint64_t wait_ns)
 {
     uint64_t start_ns = clock_mono_ns();
     run_parallel(query_process, processes, sizeof *processes, count);
@@ -228,13 +261,15 @@ static enum cli_exit show_unreplicated(const struct cli *cli)
     return CLI_DONE;
 }
 
-/** Returns the number of nodes, including added ones, that both handles know. Processes that do not respond are reported later. */
+/** Returns the number of nodes, including added ones, that both handles know. Processes that do not respond are
+ *  reported later. */
 static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2])
 {
     struct mcomp_error ignored;
     for (int second = 0; second < 2; second++)
         (void)!mcomp_refresh_nodes(grid[second], cli_timeout_ms(cli), &ignored);
-    return mcomp_total_nodes(grid[0]) < mcomp_total_nodes(grid[1]) ? mcomp_total_nodes(grid[0]) : mcomp_total_nodes(grid[1]);
+    return mcomp_total_nodes(grid[0]) < mcomp_total_nodes(grid[1]) ? mcomp_total_nodes(grid[0])
+                                                                   : mcomp_total_nodes(grid[1]);
 }
 
 static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
@@ -243,8 +278,10 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
     struct mcomp *grid[2] = {NULL, NULL};
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
-    for (int second = 1; second >= 0 && code == CLI_DONE; second--) { /* Open the second processes first, since they may not exist. */
-        enum mcomp_status status = mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error);
+    /* Open the second processes first, since they may not exist. */
+    for (int second = 1; second >= 0 && code == CLI_DONE; second--) {
+        enum mcomp_status status =
+            mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error);
         if (status == MCOMP_NOT_FOUND && second)
             return show_unreplicated(cli);
         if (status != MCOMP_OK)
@@ -268,31 +305,35 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
 
 struct teardown_state {
     int done;
-    bool fatal;                /* The error is permanent, so do not retry. */
-    enum mcomp_status status;     /* Status of the last request. */
+    bool fatal;               /* The error is permanent, so do not retry. */
+    enum mcomp_status status; /* Status of the last request. */
     char wait_reason[WAIT_REASON_BYTES], last_printed[WAIT_REASON_BYTES];
     struct mcomp_error error;
 };
 
 static bool is_fatal(enum mcomp_status status)
 {
-    return status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_PERMISSION_DENIED || status == MCOMP_UNAUTHENTICATED;
+    return status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_PERMISSION_DENIED ||
+           status == MCOMP_UNAUTHENTICATED;
 }
 
 /** Sends one EndCopies request to each unfinished node. Returns the number of nodes still in progress. */
-static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, struct teardown_state *teardowns, uint32_t count)
+static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, struct teardown_state *teardowns,
+                                 uint32_t count)
 {
     uint32_t left = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct teardown_state *teardown = &teardowns[i];
         if (teardown->done || teardown->fatal)
             continue;
-        teardown->status = mcomp_node_end_copies(grid, i, &teardown->done, teardown->wait_reason, STEP_TIMEOUT_MS, &teardown->error);
+        teardown->status =
+            mcomp_node_end_copies(grid, i, &teardown->done, teardown->wait_reason, STEP_TIMEOUT_MS, &teardown->error);
         teardown->fatal = is_fatal(teardown->status);
         const char *now = teardown->status == MCOMP_OK ? teardown->wait_reason : teardown->error.text;
         if (teardown->status == MCOMP_OK && teardown->done && !cli->json)
             printf("node %" PRIu32 " has one copy, at %s\n", i, mcomp_node_address(grid, i));
-        else if (cli->err_terminal && !teardown->fatal && strncmp(teardown->last_printed, now, WAIT_REASON_BYTES - 1) != 0)
+        else if (cli->err_terminal && !teardown->fatal &&
+                 strncmp(teardown->last_printed, now, WAIT_REASON_BYTES - 1) != 0)
             fprintf(stderr, "node %" PRIu32 ": %s\n", i, now);
         snprintf(teardown->last_printed, WAIT_REASON_BYTES, "%s", now);
         left += !teardown->done && !teardown->fatal;
@@ -324,7 +365,11 @@ static enum cli_exit report_teardown(const struct cli *cli, const struct teardow
             continue;
         code = CLI_FAILED;
         if (teardown->status == MCOMP_UNIMPLEMENTED)
-            cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: start it with this one", i);
+            cli_message(
+                cli,
+                "node %" PRIu32
+                ": its server is of an earlier release, which does not know this command: start it with this one",
+                i);
         else if (teardown->status == MCOMP_OK)
             cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, teardown->wait_reason);
         else
@@ -333,9 +378,12 @@ static enum cli_exit report_teardown(const struct cli *cli, const struct teardow
     if (cli->json)
         return cli_json_done(cli, output_json(teardowns_json(teardowns, count))) == CLI_DONE ? code : CLI_FAILED;
     if (code != CLI_DONE)
-        return cli_quit(cli, code, "some nodes still have two copies. No data is lost: remove the cause, then run 'mcomp copies 1' again");
-    printf("\nNow stop the second processes, set copies = 1 in mcomp.cfg on all machines, and restart the home processes one by one.\n"
-           "A server that is restarted with copies = 2 begins to fill its second copy again.\n");
+        return cli_quit(
+            cli, code,
+            "some nodes still have two copies. No data is lost: remove the cause, then run 'mcomp copies 1' again");
+    printf(
+        "\nNow stop the second processes, set copies = 1 in mcomp.cfg on all machines, and restart the home processes one by one.\n"
+        "A server that is restarted with copies = 2 begins to fill its second copy again.\n");
     return CLI_DONE;
 }
 
@@ -346,7 +394,8 @@ static enum cli_exit disable_replication(const struct cli *cli)
         return CLI_FAILED;
     struct mcomp_error error;
     uint32_t timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
-    if (mcomp_refresh_nodes(grid, timeout_ms, &error) != MCOMP_OK) { /* an added node must not be left with two copies */
+    /* an added node must not be left with two copies */
+    if (mcomp_refresh_nodes(grid, timeout_ms, &error) != MCOMP_OK) {
         mcomp_close(grid);
         return cli_fail(cli, &error, false);
     }
@@ -355,7 +404,8 @@ static enum cli_exit disable_replication(const struct cli *cli)
     uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
     while (teardowns && advance_teardown(cli, grid, teardowns, count) > 0 && clock_mono_ns() < end_ns)
         (void)poll(NULL, 0, STEP_PAUSE_MS);
-    enum cli_exit code = teardowns ? report_teardown(cli, teardowns, count) : cli_quit(cli, CLI_FAILED, "out of memory");
+    enum cli_exit code =
+        teardowns ? report_teardown(cli, teardowns, count) : cli_quit(cli, CLI_FAILED, "out of memory");
     free(teardowns);
     mcomp_close(grid);
     return code;
@@ -373,8 +423,12 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (strcmp(settings->number, "1") == 0)
         return disable_replication(cli);
     if (strcmp(settings->number, "2") == 0)
-        return cli_quit(cli, CLI_USAGE, "second copies are turned on in mcomp.cfg: set copies = 2, give each node a second_address, and restart the servers");
-    return cli_quit(cli, CLI_USAGE, "a node has one or two copies: 'mcomp copies 1' turns the second copies off; copies = 2 in mcomp.cfg turns them on");
+        return cli_quit(
+            cli, CLI_USAGE,
+            "second copies are turned on in mcomp.cfg: set copies = 2, give each node a second_address, and restart the servers");
+    return cli_quit(
+        cli, CLI_USAGE,
+        "a node has one or two copies: 'mcomp copies 1' turns the second copies off; copies = 2 in mcomp.cfg turns them on");
 }
 
 const struct command command_copies = {

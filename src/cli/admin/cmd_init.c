@@ -29,21 +29,42 @@ struct init_settings {
     bool force;
 };
 
-static const struct init_settings defaults = {.name = "default", .output = "mcomp.cfg", .size = UINT64_C(256) << 20, .durability = INIT_SNAPSHOTS};
+static const struct init_settings defaults = {
+    .name = "default", .output = "mcomp.cfg", .size = UINT64_C(256) << 20, .durability = INIT_SNAPSHOTS};
 
 static const struct arg_spec options[] = {
-    {.name = "durability", .kind = ARG_CHOICE, .value = INIT_DURABILITY_NAMES, .offset = offsetof(struct init_settings, durability),
+    {.name = "durability",
+     .kind = ARG_CHOICE,
+     .value = INIT_DURABILITY_NAMES,
+     .offset = offsetof(struct init_settings, durability),
      .help = "what protects the data; default snapshots"},
-    {.name = "size", .kind = ARG_BYTES, .value = "SIZE", .offset = offsetof(struct init_settings, size),
+    {.name = "size",
+     .kind = ARG_BYTES,
+     .value = "SIZE",
+     .offset = offsetof(struct init_settings, size),
      .help = "memory that each node contributes; default 256MiB"},
-    {.name = "name", .kind = ARG_TEXT, .value = "GRID", .offset = offsetof(struct init_settings, name), .help = "name of the grid; default \"default\""},
-    {.name = "output", .letter = 'o', .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct init_settings, output),
+    {.name = "name",
+     .kind = ARG_TEXT,
+     .value = "GRID",
+     .offset = offsetof(struct init_settings, name),
+     .help = "name of the grid; default \"default\""},
+    {.name = "output",
+     .letter = 'o',
+     .kind = ARG_FILE,
+     .value = "FILE",
+     .offset = offsetof(struct init_settings, output),
      .help = "file to write, or - for standard output;\ndefault mcomp.cfg"},
-    {.name = "force", .kind = ARG_FLAG, .offset = offsetof(struct init_settings, force), .help = "replace the file, and keep a copy as FILE.old"},
+    {.name = "force",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct init_settings, force),
+     .help = "replace the file, and keep a copy as FILE.old"},
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "HOST...", .kind = ARG_LIST, .offset = offsetof(struct init_settings, hosts), .help = "a name or IP address for each node, with optional :PORT"},
+    {.name = "HOST...",
+     .kind = ARG_LIST,
+     .offset = offsetof(struct init_settings, hosts),
+     .help = "a name or IP address for each node, with optional :PORT"},
 };
 
 /* ---- the file ---- */
@@ -63,12 +84,15 @@ static enum mcomp_status check_settings(const struct init_settings *settings, st
     char quoted[TEXT_QUOTE_BYTES];
     const char *problem = config_check_grid_name(settings->name);
     if (problem)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "--name: %s is not a valid grid name: %s", text_quote(settings->name, quoted), problem);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "--name: %s is not a valid grid name: %s",
+                       text_quote(settings->name, quoted), problem);
     if (settings->size == 0 || settings->size % PAGE_BYTES != 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "--size must be a positive multiple of %u bytes: use a binary unit, as in 512MiB or 16GiB",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "--size must be a positive multiple of %u bytes: use a binary unit, as in 512MiB or 16GiB",
                        (unsigned)PAGE_BYTES);
     if (!settings->output[0] || !is_printable(settings->output))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "--output: %s cannot appear in a command: choose another name", text_quote(settings->output, quoted));
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "--output: %s cannot appear in a command: choose another name",
+                       text_quote(settings->output, quoted));
     return MCOMP_OK;
 }
 
@@ -94,7 +118,8 @@ static enum mcomp_status replace_file(const char *path, const char *text, struct
     enum mcomp_status status = output_file_open(&file, path, strlen(text), CONFIG_MODE, err);
     if (status != MCOMP_OK)
         return status;
-    status = dprintf(file.fd, "%s", text) < 0 ? err_sys(err, errno, "cannot write %s", path) : output_file_sync(&file, err);
+    status =
+        dprintf(file.fd, "%s", text) < 0 ? err_sys(err, errno, "cannot write %s", path) : output_file_sync(&file, err);
     if (status == MCOMP_OK)
         return output_file_commit(&file, err);
     output_file_discard(&file);
@@ -106,7 +131,8 @@ static enum mcomp_status create_file(const char *path, const char *text, struct 
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, CONFIG_MODE);
     if (fd < 0 && errno == EEXIST)
-        return err_set(err, MCOMP_ALREADY_EXISTS, "%s already exists: choose another file with --output, or replace it with --force", path);
+        return err_set(err, MCOMP_ALREADY_EXISTS,
+                       "%s already exists: choose another file with --output, or replace it with --force", path);
     if (fd < 0)
         return err_sys(err, errno, "cannot create %s", path);
     close(fd);
@@ -116,11 +142,13 @@ static enum mcomp_status create_file(const char *path, const char *text, struct 
     return status;
 }
 
-/** Creates the first of PATH.old, PATH.old2, … that does not exist, and stores its name in `backup`. Returns its descriptor, or -1 with errno set. */
+/** Creates the first of PATH.old, PATH.old2, … that does not exist, and stores its name in `backup`. Returns its
+ *  descriptor, or -1 with errno set. */
 static int create_backup_file(const char *path, mode_t mode, char backup[PATH_MAX])
 {
     for (unsigned number = 1;; number++) {
-        if ((number == 1 ? snprintf(backup, PATH_MAX, "%s.old", path) : snprintf(backup, PATH_MAX, "%s.old%u", path, number)) >= PATH_MAX) {
+        if ((number == 1 ? snprintf(backup, PATH_MAX, "%s.old", path)
+                         : snprintf(backup, PATH_MAX, "%s.old%u", path, number)) >= PATH_MAX) {
             errno = ENAMETOOLONG;
             return -1;
         }
@@ -130,7 +158,8 @@ static int create_backup_file(const char *path, mode_t mode, char backup[PATH_MA
     }
 }
 
-/** Copies the file that --force is about to replace, and reports the copy's name. Does nothing unless `path` is a regular file with content. */
+/** Copies the file that --force is about to replace, and reports the copy's name. Does nothing unless `path` is a
+ *  regular file with content. */
 static enum mcomp_status back_up_file(const struct cli *cli, const char *path, struct err *err)
 {
     char backup[PATH_MAX];
@@ -144,12 +173,16 @@ static enum mcomp_status back_up_file(const struct cli *cli, const char *path, s
     ssize_t copied = to < 0 ? -1 : 1;
     while (copied > 0)
         copied = sendfile(to, from, NULL, MIB);
-    enum mcomp_status status = copied == 0 && fsync(to) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot copy %s to %s", path, backup);
+    enum mcomp_status status =
+        copied == 0 && fsync(to) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot copy %s to %s", path, backup);
     close(from);
     if (to >= 0)
         close(to);
     if (status == MCOMP_OK)
-        cli_message(cli, "kept the old file as %s: copy the settings that you still need from it, such as security and user sections", backup);
+        cli_message(
+            cli,
+            "kept the old file as %s: copy the settings that you still need from it, such as security and user sections",
+            backup);
     else if (to >= 0)
         unlink(backup);
     return status;
@@ -157,7 +190,8 @@ static enum mcomp_status back_up_file(const struct cli *cli, const char *path, s
 
 /* ---- next steps ---- */
 
-/** Returns an upper bound of one server's use of /dev/shm, in MiB. The terms are those under "Memory" in docs/run/install.md. */
+/** Returns an upper bound of one server's use of /dev/shm, in MiB. The terms are those under "Memory" in
+ *  docs/run/install.md. */
 static uint64_t estimate_shared_memory_mib(const struct config *config)
 {
     uint64_t threads = config->server.io_threads + config->server.workers, long_transactions = 64 * MIB;
@@ -166,7 +200,8 @@ static uint64_t estimate_shared_memory_mib(const struct config *config)
 }
 
 /** Prints the ports of a machine's processes, and the size of /dev/shm that they need. */
-static void print_machine_needs(const struct init_plan *plan, const struct config *config, const struct config_endpoint *machine)
+static void print_machine_needs(const struct init_plan *plan, const struct config *config,
+                                const struct config_endpoint *machine)
 {
     uint64_t servers = 0;
     printf("     %s: TCP ports", machine->host);
@@ -261,14 +296,17 @@ static void format_url(const struct config *config, char url[URL_BYTES])
     snprintf(end, URL_BYTES - (size_t)(end - url), "/%s", config->grid);
 }
 
-static void print_next_steps(const struct init_plan *plan, const struct config *config, const char *path, const char *url)
+static void print_next_steps(const struct init_plan *plan, const struct config *config, const char *path,
+                             const char *url)
 {
     char size[UNITS_TEXT_BYTES];
     bool is_local = init_is_loopback(&plan->node[0].address);
-    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n", path, config->grid, config->nodes, config->nodes == 1 ? "" : "s",
-           units_format_bytes(config->segment_size, size), init_plan_describe_durability(plan));
+    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n", path, config->grid, config->nodes,
+           config->nodes == 1 ? "" : "s", units_format_bytes(config->segment_size, size),
+           init_plan_describe_durability(plan));
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
-        printf("Each %s journal needs %s of disk space.\n", config->copies > 1 ? "server's" : "node's", units_format_bytes(config->journal.bytes, size));
+        printf("Each %s journal needs %s of disk space.\n", config->copies > 1 ? "server's" : "node's",
+               units_format_bytes(config->journal.bytes, size));
     if (!is_local && plan->durability != INIT_TWO_COPIES_JOURNAL)
         puts("For production, use --durability two-copies-journal, with at least three machines.");
     if (is_local) {
@@ -282,14 +320,15 @@ static void print_next_steps(const struct init_plan *plan, const struct config *
         print_remote_start(plan, config);
     printf("\n%d. When all have started, check the grid:\n\n", is_local ? 2 : 4);
     print_command("mcomp", path);
-    printf(" doctor\n\n%d. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n", is_local ? 3 : 5, url);
+    printf(" doctor\n\n%d. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n",
+           is_local ? 3 : 5, url);
 }
 
 /* ---- the command ---- */
 
 /** Writes the text of a checked configuration and reports the result. */
-static enum cli_exit save_config(const struct cli *cli, const struct init_settings *settings, const struct init_plan *plan, const struct config *config,
-                                 const char *text)
+static enum cli_exit save_config(const struct cli *cli, const struct init_settings *settings,
+                                 const struct init_plan *plan, const struct config *config, const char *text)
 {
     char advice[ERR_TEXT_BYTES], url[URL_BYTES];
     struct err err;
@@ -301,11 +340,13 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     for (size_t i = 0; config_advice(config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     if (strcmp(config->grid, PACKAGE_GRID) == 0)
-        cli_message(cli, "warning: the Debian package's one-node grid is also named \"" PACKAGE_GRID "\", so its data would be mistaken for this grid's: "
+        cli_message(cli, "warning: the Debian package's one-node grid is also named \"" PACKAGE_GRID
+                         "\", so its data would be mistaken for this grid's: "
                          "choose another --name");
     format_url(config, url);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s?, s:s, s:s}", "file", to_stdout ? NULL : settings->output, "url", url, "text", text)));
+        return cli_json_done(cli, output_json(json_pack("{s:s?, s:s, s:s}", "file", to_stdout ? NULL : settings->output,
+                                                        "url", url, "text", text)));
     if (to_stdout)
         fputs(text, stdout);
     else
@@ -320,7 +361,8 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     plan->grid = settings->name;
     plan->segment_size = settings->size;
     plan->durability = (enum init_durability)settings->durability;
-    if (check_settings(settings, &err) != MCOMP_OK || init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
+    if (check_settings(settings, &err) != MCOMP_OK ||
+        init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "%s", err.text);
     char *text = format_config(plan);
     if (!text)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp recover: recovers a grid in which only some nodes lost their memory. The nodes do the work. This command explains the options,
- *  prompts for a choice, and waits. */
+/** mcomp recover: recovers a grid in which only some nodes lost their memory. The nodes do the work. This command
+ *  explains the options, prompts for a choice, and waits. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdarg.h>
@@ -28,38 +28,47 @@ struct recover_settings {
 };
 
 static const struct arg_spec options[] = {
-    {.name = "yes", .letter = 'y', .kind = ARG_FLAG, .offset = offsetof(struct recover_settings, yes),
+    {.name = "yes",
+     .letter = 'y',
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct recover_settings, yes),
      .help = "do not ask for confirmation; required when there is\nno terminal"},
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "CHOICE", .kind = ARG_TEXT, .optional = true, .words = "journal|rewind|snapshot|empty", .offset = offsetof(struct recover_settings, choice),
+    {.name = "CHOICE",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .words = "journal|rewind|snapshot|empty",
+     .offset = offsetof(struct recover_settings, choice),
      .help = "journal, rewind, snapshot or empty; default: explain\nthem all"},
 };
 
 /** Indexed by enum mcomp_recover_choice. NULL for choices that users cannot select. */
-static const char *const choice_names[] = {
-    [MCOMP_RECOVER_REWIND] = "rewind", [MCOMP_RECOVER_SNAPSHOT] = "snapshot", [MCOMP_RECOVER_EMPTY] = "empty", [MCOMP_RECOVER_JOURNAL] = "journal"};
+static const char *const choice_names[] = {[MCOMP_RECOVER_REWIND] = "rewind",
+                                           [MCOMP_RECOVER_SNAPSHOT] = "snapshot",
+                                           [MCOMP_RECOVER_EMPTY] = "empty",
+                                           [MCOMP_RECOVER_JOURNAL] = "journal"};
 #define CHOICES (sizeof choice_names / sizeof choice_names[0])
 
 enum node_health { NODE_SERVING, NODE_LOST, NODE_UNREACHABLE };
 
 struct node_report {
     enum node_health health;
-    bool reports_snapshots;           /* False for a release 0.1 server, which may have snapshots but cannot report them. */
+    bool reports_snapshots; /* False for a release 0.1 server, which may have snapshots but cannot report them. */
     struct mcomp_recovery recovery; /* Valid unless the node is unreachable. */
     struct mcomp_error error;       /* Valid if the node is unreachable. */
 };
 
 struct grid_state {
     const struct cli *cli;
-    struct mcomp *grid;    /* Borrowed. */
-    struct node_report *nodes;  /* Owned. */
+    struct mcomp *grid;        /* Borrowed. */
+    struct node_report *nodes; /* Owned. */
     uint32_t count, serving, lost, unreachable;
     uint32_t journals;      /* Lost nodes that can recover from their journal. */
     uint32_t snapshot_node; /* Node with the newest snapshot, or `count` if there is none. */
     uint64_t changed_pages; /* Pages changed on serving nodes since that snapshot. */
-    bool is_upper_bound;      /* `changed_pages` is only an upper bound. */
+    bool is_upper_bound;    /* `changed_pages` is only an upper bound. */
 };
 
 /* ---- querying the nodes ---- */
@@ -69,7 +78,8 @@ static bool is_serving(const struct mcomp_recovery *recovery)
     return recovery->restore_state == MCOMP_RESTORE_STATE_NONE || recovery->restore_state == MCOMP_RESTORE_STATE_BEGUN;
 }
 
-/** Queries a node's recovery state. A release 0.1 server reports only its restore state. Returns false if the node does not respond. */
+/** Queries a node's recovery state. A release 0.1 server reports only its restore state. Returns false if the node does
+ *  not respond. */
 static bool query_node(struct grid_state *state, uint32_t index, uint32_t timeout_ms)
 {
     struct node_report *node = &state->nodes[index];
@@ -78,13 +88,14 @@ static bool query_node(struct grid_state *state, uint32_t index, uint32_t timeou
     node->reports_snapshots = status != MCOMP_UNIMPLEMENTED;
     if (!node->reports_snapshots) {
         status = mcomp_node_status(state->grid, index, &node_status, timeout_ms, &node->error);
-        node->recovery = (struct mcomp_recovery){.restore_state = status == MCOMP_OK ? node_status.restore_state : MCOMP_RESTORE_STATE_NONE};
+        node->recovery = (struct mcomp_recovery){.restore_state = status == MCOMP_OK ? node_status.restore_state
+                                                                                     : MCOMP_RESTORE_STATE_NONE};
     }
     return status == MCOMP_OK;
 }
 
-/** A replaced machine does not know which snapshots a restore has abandoned. Passes the latest rollback to each node that offers a snapshot from before
- *  it, and updates that node's report. */
+/** A replaced machine does not know which snapshots a restore has abandoned. Passes the latest rollback to each node
+ *  that offers a snapshot from before it, and updates that node's report. */
 static void share_rollback(struct grid_state *state, uint32_t timeout_ms)
 {
     uint64_t file = 0;
@@ -98,7 +109,8 @@ static void share_rollback(struct grid_state *state, uint32_t timeout_ms)
     for (uint32_t i = 0; i < state->count; i++) {
         struct mcomp_recovery *report = &state->nodes[i].recovery, updated;
         struct mcomp_error ignored; /* without the right to restore, the user cannot choose the snapshot anyway */
-        if (state->nodes[i].health != NODE_UNREACHABLE && report->back_round < round && report->saved_round && report->saved_round <= round &&
+        if (state->nodes[i].health != NODE_UNREACHABLE && report->back_round < round && report->saved_round &&
+            report->saved_round <= round &&
             mcomp_node_recovery_back(state->grid, i, file, round, &updated, timeout_ms, &ignored) == MCOMP_OK)
             *report = updated;
     }
@@ -123,13 +135,14 @@ static void query_nodes(struct grid_state *state)
     for (uint32_t i = 0; i < state->count; i++) {
         const struct node_report *node = &state->nodes[i];
         if (node->health != NODE_UNREACHABLE && node->recovery.saved_round &&
-            (state->snapshot_node == state->count || node->recovery.saved_round > state->nodes[state->snapshot_node].recovery.saved_round))
+            (state->snapshot_node == state->count ||
+             node->recovery.saved_round > state->nodes[state->snapshot_node].recovery.saved_round))
             state->snapshot_node = i;
     }
 }
 
-/** Returns true if the node was restored from a snapshot newer than `round`, which may since have been damaged or deleted. Such a node
- *  counts only the pages written since that restore. */
+/** Returns true if the node was restored from a snapshot newer than `round`, which may since have been damaged or
+ *  deleted. Such a node counts only the pages written since that restore. */
 static bool has_newer_restore(const struct grid_state *state, uint32_t node, uint32_t round)
 {
     struct mcomp_node_status node_status;
@@ -151,7 +164,8 @@ static void count_changes(struct grid_state *state)
         if (has_newer_restore(state, i, round)) {
             state->changed_pages += k / MCOMP_PAGE_BYTES;
             state->is_upper_bound = true;
-        } else if (mcomp_map(state->grid, i * k, k, k, round, &cell, NULL, cli_timeout_ms(state->cli), &ignored) == MCOMP_OK) {
+        } else if (mcomp_map(state->grid, i * k, k, k, round, &cell, NULL, cli_timeout_ms(state->cli), &ignored) ==
+                   MCOMP_OK) {
             state->changed_pages += cell.pages_changed;
         }
     }
@@ -187,32 +201,42 @@ static void explain_state(const struct grid_state *state)
         if (node->health == NODE_UNREACHABLE)
             printf("node %" PRIu32 " does not answer: %s\n", i, node->error.text);
         else if (node->health == NODE_LOST && node->recovery.lost_ns)
-            printf("node %" PRIu32 " lost its memory: found at %s, %s ago\n", i, clock_format_utc(node->recovery.lost_ns, when),
+            printf("node %" PRIu32 " lost its memory: found at %s, %s ago\n", i,
+                   clock_format_utc(node->recovery.lost_ns, when),
                    units_format_duration(age_ns(node->recovery.lost_ns), age));
         else if (node->health == NODE_LOST)
             printf("node %" PRIu32 " has data from two moments, because a restore was interrupted\n", i);
         if (node->health != NODE_UNREACHABLE && !node->reports_snapshots)
-            printf("node %" PRIu32 " runs an earlier version, which does not report its snapshots: if it has newer ones, upgrade it first\n", i);
+            printf(
+                "node %" PRIu32
+                " runs an earlier version, which does not report its snapshots: if it has newer ones, upgrade it first\n",
+                i);
         if (node->health != NODE_UNREACHABLE && node->recovery.missing[0])
-            printf("node %" PRIu32 " cannot reach %s, whose machine may have a newer snapshot: start it first, if it will come back\n", i,
-                   node->recovery.missing);
+            printf("node %" PRIu32
+                   " cannot reach %s, whose machine may have a newer snapshot: start it first, if it will come back\n",
+                   i, node->recovery.missing);
         else if (node->health == NODE_LOST && node->recovery.has_other_copy && !node->recovery.has_journal)
-            printf("node %" PRIu32 " may have newer data than any snapshot in the journal of its other process, which cannot use it now: see 'mcomp copies', "
-                   "repair its disk if necessary, and restart it\n", i);
+            printf(
+                "node %" PRIu32
+                " may have newer data than any snapshot in the journal of its other process, which cannot use it now: see 'mcomp copies', "
+                "repair its disk if necessary, and restart it\n",
+                i);
         if (node->health != NODE_UNREACHABLE && node->recovery.saved_problem[0])
             printf("node %" PRIu32 " has snapshots that cannot be used: %s\n", i, node->recovery.saved_problem);
     }
     if (state->unreachable)
-        printf("if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/run/recovery.md)\n");
+        printf(
+            "if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/run/recovery.md)\n");
     if (state->serving)
-        printf("%s %s\n", format_nodes(state, NODE_SERVING, list), state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
+        printf("%s %s\n", format_nodes(state, NODE_SERVING, list),
+               state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
     if (state->snapshot_node == state->count) {
         printf("no node has a usable snapshot\n");
         return;
     }
     uint64_t cut_ns = state->nodes[state->snapshot_node].recovery.saved_cut_ns;
-    printf("the newest snapshot is from %s, %s ago, on node %" PRIu32 "\n", clock_format_utc(cut_ns, when), units_format_duration(age_ns(cut_ns), age),
-           state->snapshot_node);
+    printf("the newest snapshot is from %s, %s ago, on node %" PRIu32 "\n", clock_format_utc(cut_ns, when),
+           units_format_duration(age_ns(cut_ns), age), state->snapshot_node);
 }
 
 /** With two copies, a lost node's journal is that of its other process. */
@@ -223,8 +247,9 @@ static void explain_other_copies(const struct grid_state *state)
         const struct mcomp_recovery *recovery = &state->nodes[i].recovery;
         if (state->nodes[i].health == NODE_LOST && recovery->has_journal)
             printf("  %-9s node %" PRIu32 " continues with the copy of its other process%s%s.\n"
-                   "            What the node acknowledged without that process is lost\n", listed++ ? "" : "journal", i,
-                   recovery->other_copy_ns ? ", last changed at " : "", recovery->other_copy_ns ? clock_format_utc(recovery->other_copy_ns, when) : "");
+                   "            What the node acknowledged without that process is lost\n",
+                   listed++ ? "" : "journal", i, recovery->other_copy_ns ? ", last changed at " : "",
+                   recovery->other_copy_ns ? clock_format_utc(recovery->other_copy_ns, when) : "");
     }
 }
 
@@ -241,8 +266,9 @@ static void explain_journals(const struct grid_state *state)
         if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal)
             printf("%s%" PRIu32, listed++ ? ", " : state->journals > 1 ? "nodes " : "node ", i);
     printf(" get%s all that %s, which may lack the last second before the power cut,\n"
-           "            or what --salvage-journal has reported as lost%s\n", state->journals > 1 ? "" : "s",
-           state->journals > 1 ? "their journals have" : "its journal has", state->serving ? ".\n            The others keep their data" : "");
+           "            or what --salvage-journal has reported as lost%s\n",
+           state->journals > 1 ? "" : "s", state->journals > 1 ? "their journals have" : "its journal has",
+           state->serving ? ".\n            The others keep their data" : "");
 }
 
 static void explain_choices(const struct grid_state *state)
@@ -256,23 +282,31 @@ static void explain_choices(const struct grid_state *state)
     if (state->snapshot_node < state->count) {
         printf("  rewind    all nodes go back to the snapshot, so all data is from one moment.");
         if (state->serving)
-            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s", format_nodes(state, NODE_SERVING, serving),
-                   state->is_upper_bound ? "up to " : "", state->changed_pages, state->changed_pages == 1 ? "" : "s",
+            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s",
+                   format_nodes(state, NODE_SERVING, serving), state->is_upper_bound ? "up to " : "",
+                   state->changed_pages, state->changed_pages == 1 ? "" : "s",
                    units_format_bytes(state->changed_pages * MCOMP_PAGE_BYTES, size));
-        printf("\n  snapshot  %s get%s the data of the snapshot%s\n", lost, plural ? "" : "s",
-               state->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
+        printf(
+            "\n  snapshot  %s get%s the data of the snapshot%s\n", lost, plural ? "" : "s",
+            state->serving
+                ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match"
+                : "");
     }
-    printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
+    printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s",
+           state->serving ? ", the others keep their data" : "");
 }
 
-/** Returns true if the node is known to have no name table. A table of an absent directory counts as none, as it does in the recovery. */
+/** Returns true if the node is known to have no name table. A table of an absent directory counts as none, as it does
+ *  in the recovery. */
 static bool lacks_name_table(const struct grid_state *state, uint32_t node)
 {
     struct region_listing listing;
     struct mcomp_error ignored;
     const struct region_listing_query query = {.node = node, .cached = true};
-    enum mcomp_status status = region_listing_fetch(state->grid, &query, &listing, cli_timeout_ms(state->cli), &ignored);
-    bool is_absent = status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED;
+    enum mcomp_status status =
+        region_listing_fetch(state->grid, &query, &listing, cli_timeout_ms(state->cli), &ignored);
+    bool is_absent =
+        status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED;
     region_listing_free(&listing);
     return is_absent;
 }
@@ -281,12 +315,15 @@ static bool lacks_name_table(const struct grid_state *state, uint32_t node)
 static void explain_name_tables(const struct grid_state *state)
 {
     uint32_t missing = 0;
-    printf("Another node's regions keep their names if it can report\nthem. It forgets them when it restarts, so do not restart any node first.\n");
+    printf(
+        "Another node's regions keep their names if it can report\nthem. It forgets them when it restarts, so do not restart any node first.\n");
     for (uint32_t i = 0; i < state->count; i++) {
         if (state->nodes[i].health == NODE_UNREACHABLE)
             printf("warning: node %" PRIu32 " cannot report its regions, because it does not answer\n", i);
         else if (state->nodes[i].health == NODE_SERVING && lacks_name_table(state, i))
-            printf("warning: node %" PRIu32 " cannot report its regions, probably because it has restarted or been taken over since the loss\n", i);
+            printf("warning: node %" PRIu32
+                   " cannot report its regions, probably because it has restarted or been taken over since the loss\n",
+                   i);
         else
             continue;
         missing++;
@@ -316,7 +353,8 @@ static void explain_names(const struct grid_state *state)
            "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n",
            state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
     if (patterns == FILE_PATTERNS_UNKNOWN)
-        printf("This does not apply if users have rights by name: run this command with the servers' mcomp.cfg to see what does.\n");
+        printf(
+            "This does not apply if users have rights by name: run this command with the servers' mcomp.cfg to see what does.\n");
 }
 
 static json_t *state_json(const struct grid_state *state)
@@ -336,14 +374,17 @@ static json_t *state_json(const struct grid_state *state)
             json_object_set_new(object, "snapshot_round", output_json_number(node->recovery.saved_round));
             json_object_set_new(object, "snapshot_cut_utc_ns", output_json_number(node->recovery.saved_cut_ns));
             json_object_set_new(object, "snapshot_problem",
-                                output_json_text(node->reports_snapshots ? node->recovery.saved_problem : "an earlier version, which does not report them"));
+                                output_json_text(node->reports_snapshots
+                                                     ? node->recovery.saved_problem
+                                                     : "an earlier version, which does not report them"));
         }
         json_array_append_new(nodes, object);
     }
-    json_t *snapshot = state->snapshot_node < state->count ? json_pack("{s:i, s:o, s:o}", "node", (int)state->snapshot_node, "cut_utc_ns",
-                                                                       output_json_number(state->nodes[state->snapshot_node].recovery.saved_cut_ns),
-                                                                       "changed_pages", output_json_number(state->changed_pages))
-                                                    : json_null();
+    json_t *snapshot = state->snapshot_node < state->count
+                           ? json_pack("{s:i, s:o, s:o}", "node", (int)state->snapshot_node, "cut_utc_ns",
+                                       output_json_number(state->nodes[state->snapshot_node].recovery.saved_cut_ns),
+                                       "changed_pages", output_json_number(state->changed_pages))
+                           : json_null();
     return json_pack("{s:o, s:o}", "nodes", nodes, "snapshot", snapshot);
 }
 
@@ -385,7 +426,8 @@ static enum mcomp_status wait_for_recovery(struct grid_state *state, uint32_t co
     struct mcomp_recovery recovery;
     char shown[MCOMP_RECOVERY_TEXT_BYTES] = "";
     for (;;) {
-        enum mcomp_status status = mcomp_node_recovery(state->grid, coordinator, 0, &recovery, cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS), error);
+        enum mcomp_status status = mcomp_node_recovery(state->grid, coordinator, 0, &recovery,
+                                                       cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS), error);
         if (status != MCOMP_OK)
             return status;
         if (!recovery.working)
@@ -406,7 +448,8 @@ static enum mcomp_status wait_for_recovery(struct grid_state *state, uint32_t co
 static enum cli_exit recover_from_journals(struct grid_state *state)
 {
     struct mcomp_error error;
-    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS), expected = state->serving + state->journals;
+    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS),
+             expected = state->serving + state->journals;
     uint64_t end_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000u;
     if (!state->journals)
         return cli_quit(state->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
@@ -421,8 +464,8 @@ static enum cli_exit recover_from_journals(struct grid_state *state)
     } while (state->serving < expected && clock_mono_ns() < end_ns);
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state)));
-    printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving < expected ? "nodes are still reading their journals" : "done", state->serving,
-           state->count);
+    printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n",
+           state->serving < expected ? "nodes are still reading their journals" : "done", state->serving, state->count);
     return CLI_DONE;
 }
 
@@ -439,15 +482,19 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
     else if (coordinator < state->count)
         file = state->nodes[coordinator].recovery.saved_file;
     if (coordinator == state->count)
-        return cli_quit(state->cli, CLI_FAILED, "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
-                        "empty' lets the nodes start with zeros");
+        return cli_quit(
+            state->cli, CLI_FAILED,
+            "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
+            "empty' lets the nodes start with zeros");
     uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS);
-    if (mcomp_node_recover(state->grid, coordinator, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) != MCOMP_OK ||
+    if (mcomp_node_recover(state->grid, coordinator, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) !=
+            MCOMP_OK ||
         wait_for_recovery(state, coordinator, &error) != MCOMP_OK)
         return cli_fail(state->cli, &error, false);
     query_nodes(state);
     const char *report = state->nodes[coordinator].recovery.doing;
-    if (state->nodes[coordinator].health == NODE_SERVING && strncmp(report, RESTORE_WARNING_PREFIX, strlen(RESTORE_WARNING_PREFIX)) == 0)
+    if (state->nodes[coordinator].health == NODE_SERVING &&
+        strncmp(report, RESTORE_WARNING_PREFIX, strlen(RESTORE_WARNING_PREFIX)) == 0)
         cli_message(state->cli, "%s (see the log of node %" PRIu32 ")", report, coordinator);
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state)));
@@ -455,7 +502,8 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
     return CLI_DONE;
 }
 
-static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings, unsigned choice)
+static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings,
+                                        unsigned choice)
 {
     const struct cli *cli = state->cli;
     bool interactive = isatty(STDIN_FILENO) && cli->err_terminal && !cli->json;
@@ -485,7 +533,8 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
         return run_recovery(state, choice);
     if (cli->json && !output_json(state_json(state)))
         return cli_json_done(cli, false);
-    return cli_quit(cli, CLI_FAILED, "nothing was changed%s", interactive ? "" : ": to choose, run 'mcomp recover --yes CHOICE'");
+    return cli_quit(cli, CLI_FAILED, "nothing was changed%s",
+                    interactive ? "" : ": to choose, run 'mcomp recover --yes CHOICE'");
 }
 
 static enum cli_exit run(const struct cli *cli, const void *opaque)
@@ -494,14 +543,16 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct grid_state state = {.cli = cli};
     unsigned choice = settings->choice ? find_choice(settings->choice) : 0;
     if (settings->choice && !choice)
-        return cli_quit(cli, CLI_USAGE, "'%s' is not a choice: use journal, rewind, snapshot or empty", settings->choice);
+        return cli_quit(cli, CLI_USAGE, "'%s' is not a choice: use journal, rewind, snapshot or empty",
+                        settings->choice);
     if (settings->yes && !choice)
         return cli_quit(cli, CLI_USAGE, "--yes needs a CHOICE: journal, rewind, snapshot or empty");
     if (choice && !settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
         return cli_quit(cli, CLI_USAGE, "this changes the data of nodes, and there is no terminal: confirm with --yes");
     if (cli_open(cli, 0, &state.grid) != MCOMP_OK)
         return CLI_FAILED;
-    (void)!mcomp_refresh_nodes(state.grid, cli_timeout_ms(cli), NULL); /* If no node responds, query_nodes() reports each of them. */
+    /* If no node responds, query_nodes() reports each of them. */
+    (void)!mcomp_refresh_nodes(state.grid, cli_timeout_ms(cli), NULL);
     state.count = mcomp_total_nodes(state.grid);
     state.nodes = calloc(state.count, sizeof *state.nodes);
     enum cli_exit code = CLI_FAILED;

@@ -7,10 +7,11 @@
 
 #include "cli/inspect/journal_state.h"
 
-#define SLOW_SHARE 100u    /* doctor reports a disk if more than one sync in this many is slow */
+#define SLOW_SHARE 100u  /* doctor reports a disk if more than one sync in this many is slow */
 #define USUAL_RESYNCS 3u /* resyncs per hour that are normal */
 
-static void PRINTF_LIKE(5, 6) add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format, ...)
+static void PRINTF_LIKE(5, 6)
+    add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format, ...)
 {
     char text[2 * ERR_TEXT_BYTES];
     va_list args;
@@ -20,20 +21,26 @@ static void PRINTF_LIKE(5, 6) add(struct findings *findings, uint32_t node, enum
     findings_add(findings, node, grade, check, text);
 }
 
-void disks_check_journal(struct findings *findings, uint32_t node, const char *process, const struct mcomp_journal *journal, const char *warning)
+void disks_check_journal(struct findings *findings, uint32_t node, const char *process,
+                         const struct mcomp_journal *journal, const char *warning)
 {
     const struct config *config = findings->config;
     if (warning[0])
         add(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %s", node, process, warning);
-    bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1; /* our configuration may lack the mode */
+    /* our configuration may lack the mode */
+    bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1;
     if (clients_wait && journal->slow_syncs * SLOW_SHARE > journal->syncs)
-        add(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
-            "journal_directory to a faster disk, or one with less other work%s", node, process, journal->slow_syncs, journal->syncs,
+        add(findings, node, GRADE_HINT, "journal",
+            "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
+            "journal_directory to a faster disk, or one with less other work%s",
+            node, process, journal->slow_syncs, journal->syncs,
             config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too" : "");
 }
 
-/** Checks the journals of the backups among the second processes if `second` is set, or else among the home processes. */
-static void check_backups(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count, bool second)
+/** Checks the journals of the backups among the second processes if `second` is set, or else among the home
+ *  processes. */
+static void check_backups(struct findings *findings, const struct cli *cli, const struct disks_report *nodes,
+                          uint32_t count, bool second)
 {
     struct mcomp *grid;
     struct mcomp_error ignored;
@@ -64,16 +71,23 @@ void disks_check(struct findings *findings, const struct cli *cli, const struct 
         const struct mcomp_disks *disks = &nodes[i].disks;
         safe += disks->count == 2;
         if (nodes[i].copy.copies > 0 && !journal_state_has_disks(disks))
-            add(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on no disk: the process that serves it has no journal. Set journal = "
-                "\"always\" on its machine, and restart it", i);
+            add(findings, i, GRADE_BAD, "disks",
+                "node %" PRIu32 " has its data on no disk: the process that serves it has no journal. Set journal = "
+                "\"always\" on its machine, and restart it",
+                i);
         else if (nodes[i].copy.copies == 2 && disks->count < 2)
-            add(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on %s: %s", i, disks->count ? "one disk only" : "no disk", disks->text);
+            add(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on %s: %s", i,
+                disks->count ? "one disk only" : "no disk", disks->text);
         if (disks->recent_resyncs > USUAL_RESYNCS)
-            add(findings, i, GRADE_HINT, "disks", "node %" PRIu32 " has started %" PRIu32 " resyncs in the last hour, and had one disk meanwhile: check the "
-                "disk and the network of its other process", i, disks->recent_resyncs);
+            add(findings, i, GRADE_HINT, "disks",
+                "node %" PRIu32 " has started %" PRIu32
+                " resyncs in the last hour, and had one disk meanwhile: check the "
+                "disk and the network of its other process",
+                i, disks->recent_resyncs);
     }
     check_backups(findings, cli, nodes, count, false);
     check_backups(findings, cli, nodes, count, true);
     if (safe == count)
-        add(findings, MCOMP_NO_NODE, GRADE_OK, "disks", "%" PRIu32 " of %" PRIu32 " nodes have all their data on two disks", safe, count);
+        add(findings, MCOMP_NO_NODE, GRADE_OK, "disks",
+            "%" PRIu32 " of %" PRIu32 " nodes have all their data on two disks", safe, count);
 }

@@ -12,11 +12,13 @@ struct disks_report {
     struct mcomp_disks disks;
 };
 
-/** Reports whether each node has its data on two disks, and problems with the disks of backups, which it queries. Does nothing unless the grid has two copies
- *  and a journal. Nodes with only one copy are left to the check of copies. */
+/** Reports whether each node has its data on two disks, and problems with the disks of backups, which it queries. Does
+ *  nothing unless the grid has two copies and a journal. Nodes with only one copy are left to the check of copies. */
 void disks_check(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count);
 
-/** Reports slow syncs and a risky file system. `process` is the text that follows the node's number, and may be empty. */
-void disks_check_journal(struct findings *findings, uint32_t node, const char *process, const struct mcomp_journal *journal, const char *warning);
+/** Reports slow syncs and a risky file system. `process` is the text that follows the node's number, and may be
+ *  empty. */
+void disks_check_journal(struct findings *findings, uint32_t node, const char *process,
+                         const struct mcomp_journal *journal, const char *warning);
 
 #endif

@@ -57,14 +57,16 @@ static bool is_durability_name(const char *text)
 static enum mcomp_status parse_host(struct config_endpoint *endpoint, const char *text, struct err *err)
 {
     if (is_durability_name(text))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is a durability level: write --durability %s, or %s:%u for a host of that name", text, text, text,
-                       FIRST_PORT);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is a durability level: write --durability %s, or %s:%u for a host of that name", text, text,
+                       text, FIRST_PORT);
     const char *colon = strchr(text, ':');
     bool is_bare_ipv6 = text[0] != '[' && colon && strchr(colon + 1, ':') && !strchr(text, '/');
     if (colon && !is_bare_ipv6 && text[strlen(text) - 1] != ']')
         return endpoint_parse(endpoint, text, err);
     char with_port[2 * CONFIG_HOST_BYTES];
-    snprintf(with_port, sizeof with_port, is_bare_ipv6 ? "[%.*s]:%u" : "%.*s:%u", (int)CONFIG_HOST_BYTES, text, FIRST_PORT);
+    snprintf(with_port, sizeof with_port, is_bare_ipv6 ? "[%.*s]:%u" : "%.*s:%u", (int)CONFIG_HOST_BYTES, text,
+             FIRST_PORT);
     enum mcomp_status status = endpoint_parse(endpoint, with_port, err);
     endpoint->port = 0;
     return status;
@@ -74,7 +76,8 @@ static enum mcomp_status parse_host(struct config_endpoint *endpoint, const char
 static bool is_same_socket(const struct config_endpoint *a, const struct config_endpoint *b)
 {
     bool has_localhost = strcmp(a->host, "localhost") == 0 || strcmp(b->host, "localhost") == 0;
-    return a->port != 0 && a->port == b->port && (has_localhost ? init_is_same_machine(a, b) : strcmp(a->host, b->host) == 0);
+    return a->port != 0 && a->port == b->port &&
+           (has_localhost ? init_is_same_machine(a, b) : strcmp(a->host, b->host) == 0);
 }
 
 static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *err)
@@ -83,17 +86,21 @@ static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *e
     for (uint32_t i = 1; i < plan->nodes; i++) {
         const struct config_endpoint *address = &plan->node[i].address;
         if (init_is_loopback(address) != init_is_loopback(first))
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "other machines cannot reach %s: give this machine's name or network address instead",
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "other machines cannot reach %s: give this machine's name or network address instead",
                            init_is_loopback(first) ? first->host : address->host);
         for (uint32_t j = 0; j < i; j++) {
             if (is_same_socket(address, &plan->node[j].address))
-                return err_set(err, MCOMP_INVALID_ARGUMENT, "nodes %u and %u would both listen on %s: give different ports, or none", j, i, address->text);
+                return err_set(err, MCOMP_INVALID_ARGUMENT,
+                               "nodes %u and %u would both listen on %s: give different ports, or none", j, i,
+                               address->text);
         }
     }
     if (init_plan_has_two_copies(plan) && (plan->nodes < TWO_COPIES_MACHINES_MIN || count_machines(plan) == 2))
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "two copies need at least three machines, because two cannot distinguish a dead partner from a broken network: add hosts, or use "
-                       "--durability journal-always");
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "two copies need at least three machines, because two cannot distinguish a dead partner from a broken network: add hosts, or use "
+            "--durability journal-always");
     return MCOMP_OK;
 }
 
@@ -103,7 +110,8 @@ static bool is_port_assigned(const struct init_plan *plan, const struct config_e
 {
     for (uint32_t i = 0; i < plan->nodes; i++) {
         const struct config_node *node = &plan->node[i];
-        const struct config_endpoint *endpoints[] = {&node->address, &node->snapshot_address, &node->second_address, &node->second_snapshot_address};
+        const struct config_endpoint *endpoints[] = {&node->address, &node->snapshot_address, &node->second_address,
+                                                     &node->second_snapshot_address};
         for (size_t j = 0; j < sizeof endpoints / sizeof(const struct config_endpoint *); j++) {
             if (endpoints[j]->port == port && init_is_same_machine(endpoints[j], machine))
                 return true;
@@ -112,19 +120,22 @@ static bool is_port_assigned(const struct init_plan *plan, const struct config_e
     return false;
 }
 
-/** Sets the endpoint to the host of `machine` and its first unassigned port from `port` on. After port 65535, the search continues at FIRST_PORT. */
-static void assign_endpoint(const struct init_plan *plan, struct config_endpoint *endpoint, const struct config_endpoint *machine, uint32_t port)
+/** Sets the endpoint to the host of `machine` and its first unassigned port from `port` on. After port 65535, the
+ *  search continues at FIRST_PORT. */
+static void assign_endpoint(const struct init_plan *plan, struct config_endpoint *endpoint,
+                            const struct config_endpoint *machine, uint32_t port)
 {
     while (port > UINT16_MAX || is_port_assigned(plan, machine, port))
         port = port > UINT16_MAX ? FIRST_PORT : port + 1;
     struct config_endpoint assigned = *machine;
     assigned.port = (uint16_t)port;
-    snprintf(assigned.text, sizeof assigned.text, strchr(machine->host, ':') ? "[%s]:%u" : "%s:%u", machine->host, assigned.port);
+    snprintf(assigned.text, sizeof assigned.text, strchr(machine->host, ':') ? "[%s]:%u" : "%s:%u", machine->host,
+             assigned.port);
     *endpoint = assigned;
 }
 
-/** Returns the machine for a node's second process: of the other machines, the next one with the fewest second processes. If there is no other
- *  machine, returns the node's own. */
+/** Returns the machine for a node's second process: of the other machines, the next one with the fewest second
+ *  processes. If there is no other machine, returns the node's own. */
 static const struct config_endpoint *choose_second_machine(const struct init_plan *plan, uint32_t node)
 {
     const struct config_endpoint *home = &plan->node[node].address, *best = home;
@@ -164,8 +175,10 @@ enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *ho
         assign_endpoint(plan, &node->snapshot_address, &node->address, node->address.port + SNAPSHOT_PORT_OFFSET);
         if (!init_plan_has_two_copies(plan))
             continue;
-        assign_endpoint(plan, &node->second_address, choose_second_machine(plan, i), node->address.port + SECOND_PORT_OFFSET);
-        assign_endpoint(plan, &node->second_snapshot_address, &node->second_address, node->second_address.port + SNAPSHOT_PORT_OFFSET);
+        assign_endpoint(plan, &node->second_address, choose_second_machine(plan, i),
+                        node->address.port + SECOND_PORT_OFFSET);
+        assign_endpoint(plan, &node->second_snapshot_address, &node->second_address,
+                        node->second_address.port + SNAPSHOT_PORT_OFFSET);
     }
     return MCOMP_OK;
 }
@@ -187,8 +200,9 @@ const char *init_plan_describe_durability(const struct init_plan *plan)
     }
     if (count_machines(plan) == 1)
         return "Both copies are on one machine, which is only good for a trial.";
-    return plan->durability == INIT_TWO_COPIES ? "The grid survives the loss of a machine. If all lose power, it returns to the last snapshot."
-                                               : "No acknowledged change is lost, even if all machines lose power and one never returns.";
+    return plan->durability == INIT_TWO_COPIES
+               ? "The grid survives the loss of a machine. If all lose power, it returns to the last snapshot."
+               : "No acknowledged change is lost, even if all machines lose power and one never returns.";
 }
 
 /** Prints a size exactly, in the largest binary unit that divides it. */
@@ -205,24 +219,34 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
 {
     static const char *const durability_settings[] = {
         [INIT_SNAPSHOTS] = "journal      = \"off\"\n",
-        [INIT_JOURNAL_1S] = ("journal      = \"1s\"\n"
-                             "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n"),
+        [INIT_JOURNAL_1S] =
+            ("journal      = \"1s\"\n"
+             "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n"),
         [INIT_JOURNAL_ALWAYS] = "journal      = \"always\"\n",
         [INIT_TWO_COPIES] = "copies       = 2\n",
         [INIT_TWO_COPIES_JOURNAL] = ("copies       = 2\n"
                                      "journal      = \"always\"\n"),
     };
-    fprintf(out, "# Use this file on every machine of the grid. mcomp.cfg(5) describes all settings.\n# After editing it, run: mcomp config check\n");
+    fprintf(
+        out,
+        "# Use this file on every machine of the grid. mcomp.cfg(5) describes all settings.\n# After editing it, run: mcomp config check\n");
     fprintf(out, "grid         = \"%s\"\nsegment_size = ", plan->grid);
     print_size(plan->segment_size, out);
-    fprintf(out, "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n", plan->nodes);
-    fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n\n", out);
+    fprintf(
+        out,
+        "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n",
+        plan->nodes);
+    fputs(
+        "migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n\n",
+        out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     for (uint32_t i = 0; i < plan->nodes; i++) {
         const struct config_node *node = &plan->node[i];
-        fprintf(out, "node %u { address = \"%s\"  snapshot_address = \"%s\"", i, node->address.text, node->snapshot_address.text);
+        fprintf(out, "node %u { address = \"%s\"  snapshot_address = \"%s\"", i, node->address.text,
+                node->snapshot_address.text);
         if (init_plan_has_two_copies(plan))
-            fprintf(out, "\n         second_address = \"%s\"  second_snapshot_address = \"%s\"", node->second_address.text, node->second_snapshot_address.text);
+            fprintf(out, "\n         second_address = \"%s\"  second_snapshot_address = \"%s\"",
+                    node->second_address.text, node->second_snapshot_address.text);
         fputs(" }\n", out);
     }
     fputs("\nsnapshot { interval = \"60s\"  keep = 5 }\n", out);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Plans a grid for `mcomp init`: assigns hosts and ports to its processes, and formats the plan as mcomp.cfg. Resolves no host names. */
+/** Plans a grid for `mcomp init`: assigns hosts and ports to its processes, and formats the plan as mcomp.cfg. Resolves
+ *  no host names. */
 #ifndef CLI_ADMIN_INIT_PLAN_H
 #define CLI_ADMIN_INIT_PLAN_H
 
@@ -23,9 +24,11 @@ static inline bool init_plan_has_two_copies(const struct init_plan *plan)
     return plan->durability == INIT_TWO_COPIES || plan->durability == INIT_TWO_COPIES_JOURNAL;
 }
 
-/** Fills in the nodes of a zeroed plan whose other fields are set: one node for each of `count` hosts, written as HOST or HOST:PORT.
+/** Fills in the nodes of a zeroed plan whose other fields are set: one node for each of `count` hosts, written as HOST
+ *  or HOST:PORT.
  *  Errors: INVALID_ARGUMENT if a host is malformed, or the hosts cannot form a grid with this durability. */
-MUST_CHECK enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *hosts, size_t count, struct err *err);
+MUST_CHECK enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *hosts, size_t count,
+                                                    struct err *err);
 
 /** Writes the plan as a commented mcomp.cfg. */
 void init_plan_print(const struct init_plan *plan, FILE *out);

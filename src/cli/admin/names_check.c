@@ -14,7 +14,8 @@
 #define DETAILS_MAX 5u        /* findings of one kind; further ones are summarized */
 #define LOCK_REGION_BYTES 64u /* size of the region of a named lock */
 
-static void PRINTF_LIKE(4, 5) report(struct findings *findings, enum grade grade, const char *check, const char *format, ...)
+static void PRINTF_LIKE(4, 5)
+    report(struct findings *findings, enum grade grade, const char *check, const char *format, ...)
 {
     char text[2 * ERR_TEXT_BYTES];
     va_list args;
@@ -52,7 +53,9 @@ static double fullness(const struct user_quota *quota)
 static int compare_fullest_first(const void *a, const void *b)
 {
     const struct user_quota *left = a, *right = b;
-    return fullness(left) > fullness(right) ? -1 : fullness(left) < fullness(right) ? 1 : strcmp(left->user, right->user);
+    return fullness(left) > fullness(right)   ? -1
+           : fullness(left) < fullness(right) ? 1
+                                              : strcmp(left->user, right->user);
 }
 
 static void report_quota(struct findings *findings, const struct user_quota *quota)
@@ -63,9 +66,14 @@ static void report_quota(struct findings *findings, const struct user_quota *quo
         report(findings, GRADE_OK, "quotas", "user %s uses %s", quota->user, quota_format_use(quota, use));
         return;
     }
-    report(findings, GRADE_HINT, "quotas", "user %s uses %s, so it %s %s: raise %s in mcomp.cfg and send the servers SIGHUP, or drop some of what "
-           "'mcomp region list --user %s' shows", quota->user, quota_format_use(quota, use), fullness(quota) >= 100 ? "cannot" : "soon cannot",
-           lacks_bytes ? "create or grow anything" : "create anything", !lacks_names ? "quota" : lacks_bytes ? "quota and max_names" : "max_names",
+    report(findings, GRADE_HINT, "quotas",
+           "user %s uses %s, so it %s %s: raise %s in mcomp.cfg and send the servers SIGHUP, or drop some of what "
+           "'mcomp region list --user %s' shows",
+           quota->user, quota_format_use(quota, use), fullness(quota) >= 100 ? "cannot" : "soon cannot",
+           lacks_bytes ? "create or grow anything" : "create anything",
+           !lacks_names  ? "quota"
+           : lacks_bytes ? "quota and max_names"
+                         : "max_names",
            quota->user);
 }
 
@@ -84,20 +92,26 @@ static void check_quotas(struct findings *findings, struct quota_report *quotas)
     for (size_t i = 0; i < shown; i++)
         report_quota(findings, &quotas->users[i]);
     if (tight > shown)
-        report(findings, GRADE_HINT, "quotas", "%zu more, beginning with user %s, use %u %% or more of a limit: the metrics mcomp_quota_* list all users",
-               tight - shown, quotas->users[shown].user, WARN_PERCENT);
+        report(
+            findings, GRADE_HINT, "quotas",
+            "%zu more, beginning with user %s, use %u %% or more of a limit: the metrics mcomp_quota_* list all users",
+            tight - shown, quotas->users[shown].user, WARN_PERCENT);
     shown = tight > shown ? tight : shown;
     if (count > shown)
-        report(findings, GRADE_OK, "quotas", "%zu more use at most %u %% of their limits; 'mcomp region list --user NAME' shows one", count - shown,
+        report(findings, GRADE_OK, "quotas",
+               "%zu more use at most %u %% of their limits; 'mcomp region list --user NAME' shows one", count - shown,
                (unsigned)fullness(&quotas->users[shown]) + 1);
 }
 
 static void check_overlaps(struct findings *findings, const struct quota_report *quotas)
 {
     for (size_t i = 0; i < quotas->warning_count && i < DETAILS_MAX; i++)
-        report(findings, GRADE_BAD, "rights", "%s: in mcomp.cfg, replace that range with names or read_names, or make it smaller", quotas->warnings[i]);
+        report(findings, GRADE_BAD, "rights",
+               "%s: in mcomp.cfg, replace that range with names or read_names, or make it smaller",
+               quotas->warnings[i]);
     if (quotas->warning_count > DETAILS_MAX)
-        report(findings, GRADE_BAD, "rights", "more regions are in another user's range: correct those above, and run 'mcomp doctor' again");
+        report(findings, GRADE_BAD, "rights",
+               "more regions are in another user's range: correct those above, and run 'mcomp doctor' again");
 }
 
 /* ---- the directory ---- */
@@ -113,11 +127,15 @@ static void check_slots(struct findings *findings, const struct region_directory
     for (size_t i = 0; i < directory->count; i++)
         locks += directory->entries[i].info.bytes == LOCK_REGION_BYTES && !directory->entries[i].info.type[0];
     if (locks > directory->count / 4)
-        snprintf(about_locks, sizeof about_locks, ". %zu look like locks, which keep their entry after they are released: put many locks into one "
-                 "region, as NAME+OFFSET", locks);
-    report(findings, is_full ? GRADE_BAD : GRADE_HINT, "directory", "regions use %zu of its %" PRIu32 " entries, so %s can create a dictionary, queue, log, "
-           "lock or region: drop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s", directory->count,
-           slots, is_full ? "nobody" : "soon nobody", about_locks);
+        snprintf(about_locks, sizeof about_locks,
+                 ". %zu look like locks, which keep their entry after they are released: put many locks into one "
+                 "region, as NAME+OFFSET",
+                 locks);
+    report(
+        findings, is_full ? GRADE_BAD : GRADE_HINT, "directory",
+        "regions use %zu of its %" PRIu32 " entries, so %s can create a dictionary, queue, log, "
+        "lock or region: drop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s",
+        directory->count, slots, is_full ? "nobody" : "soon nobody", about_locks);
 }
 
 static void check_suspects(struct findings *findings, const struct region_directory *directory)
@@ -127,12 +145,14 @@ static void check_suspects(struct findings *findings, const struct region_direct
         const struct region_entry *entry = &directory->entries[i];
         if (entry->state != REGION_IN_USE || !entry->is_suspect || ++count > DETAILS_MAX)
             continue;
-        report(findings, GRADE_BAD, "directory", "%s is suspect since a recovery: it may hold another user's data, so it grants no rights by name. An "
-               "administrator must inspect it, and run 'mcomp region trust %s' or 'mcomp region drop %s'", entry->info.name, entry->info.name,
-               entry->info.name);
+        report(findings, GRADE_BAD, "directory",
+               "%s is suspect since a recovery: it may hold another user's data, so it grants no rights by name. An "
+               "administrator must inspect it, and run 'mcomp region trust %s' or 'mcomp region drop %s'",
+               entry->info.name, entry->info.name, entry->info.name);
     }
     if (count > DETAILS_MAX)
-        report(findings, GRADE_BAD, "directory", "%zu more regions are suspect: 'mcomp region list' marks them", count - DETAILS_MAX);
+        report(findings, GRADE_BAD, "directory", "%zu more regions are suspect: 'mcomp region list' marks them",
+               count - DETAILS_MAX);
 }
 
 static void check_directory(struct findings *findings, const struct region_call *call, bool sees_all)
@@ -141,7 +161,8 @@ static void check_directory(struct findings *findings, const struct region_call 
     enum mcomp_status status = region_load_directory(call, &directory);
     /* A grid need not have a directory. The check of dictionaries reports a user who may not read it. */
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_PERMISSION_DENIED)
-        report(findings, status == MCOMP_DATA_LOSS ? GRADE_BAD : GRADE_HINT, "directory", "not checked: %s", call->error->text);
+        report(findings, status == MCOMP_DATA_LOSS ? GRADE_BAD : GRADE_HINT, "directory", "not checked: %s",
+               call->error->text);
     if (status != MCOMP_OK)
         return;
     if (sees_all)
@@ -156,8 +177,10 @@ static void check_servers(struct findings *findings, const struct names_survey *
 {
     char nodes[NODE_SET_TEXT_BYTES];
     if (memchr(survey->old_servers.has, true, sizeof survey->old_servers.has))
-        report(findings, GRADE_BAD, "versions", "users have names or read_names, but the server of %s is too old for rights by name, and refuses these "
-               "users: upgrade all servers", node_set_format(&survey->old_servers, nodes));
+        report(findings, GRADE_BAD, "versions",
+               "users have names or read_names, but the server of %s is too old for rights by name, and refuses these "
+               "users: upgrade all servers",
+               node_set_format(&survey->old_servers, nodes));
 }
 
 bool names_check(struct findings *findings, struct mcomp *grid, const struct names_survey *survey, uint32_t timeout_ms)
@@ -175,8 +198,11 @@ bool names_check(struct findings *findings, struct mcomp *grid, const struct nam
     if (status != MCOMP_OK)
         report(findings, GRADE_HINT, "quotas", "not checked: %s", error.text);
     else if (!survey->is_directory_up && survey->file_has_patterns)
-        report(findings, GRADE_HINT, "quotas", "not checked, because node %" PRIu32 " has the region directory, and does not serve it. Until it does, users "
-               "with names cannot open or create anything, and their requests wait on any node that restarts meanwhile", mcomp_nodes(grid) - 1);
+        report(findings, GRADE_HINT, "quotas",
+               "not checked, because node %" PRIu32
+               " has the region directory, and does not serve it. Until it does, users "
+               "with names cannot open or create anything, and their requests wait on any node that restarts meanwhile",
+               mcomp_nodes(grid) - 1);
     if (survey->file_has_patterns || quotas.count > 0)
         check_servers(findings, survey);
     check_quotas(findings, &quotas);

@@ -12,8 +12,10 @@ struct names_survey {
     bool file_has_patterns;      /* the local mcomp.cfg has a user with `names` or `read_names` */
 };
 
-/** Reports quotas, a nearly full directory, suspect entries, and whatever undermines rights by name. The number of findings is bounded.
- *  Returns false if the directory may have entries that are hidden from the caller, so that memory without a visible region need not be free. */
+/** Reports quotas, a nearly full directory, suspect entries, and whatever undermines rights by name. The number of
+ *  findings is bounded.
+ *  Returns false if the directory may have entries that are hidden from the caller, so that memory without a visible
+ *  region need not be free. */
 bool names_check(struct findings *findings, struct mcomp *grid, const struct names_survey *survey, uint32_t timeout_ms);
 
 #endif

@@ -5,8 +5,8 @@
 
 #include "cli/bench/bench.h"
 
-/** Measures single-threaded mcomp_read() calls at the plan's addresses for 250 ms. Returns reads per second, or 0 if a node is not local or
- *  a read failed. */
+/** Measures single-threaded mcomp_read() calls at the plan's addresses for 250 ms. Returns reads per second, or 0 if a
+ *  node is not local or a read failed. */
 double bench_local_reads(struct mcomp *grid, const struct bench_plan *plan);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp lock: runs a command while holding a lock. A single-threaded event loop drives the request queue and waits for the command. See
- *  guard.h for the supervising process. */
+/** mcomp lock: runs a command while holding a lock. A single-threaded event loop drives the request queue and waits for
+ *  the command. See guard.h for the supervising process. */
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -36,18 +36,34 @@ struct lock_settings {
 static const struct lock_settings defaults = {.wait_ns = NOT_GIVEN};
 
 static const struct arg_spec options[] = {
-    {.name = "shared", .letter = 's', .kind = ARG_FLAG, .offset = offsetof(struct lock_settings, shared),
+    {.name = "shared",
+     .letter = 's',
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct lock_settings, shared),
      .help = "share the lock with others that do the same"},
-    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct lock_settings, wait_ns),
+    {.name = "wait",
+     .letter = 'w',
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct lock_settings, wait_ns),
      .help = "wait at most this long; 0 = not at all; default: no\nlimit"},
-    {.name = "lease", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct lock_settings, lease_ns),
+    {.name = "lease",
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct lock_settings, lease_ns),
      .help = "how long the node keeps the lock for a machine that\ndoes not answer: 1s to 30s; default 10s"},
-    {.name = "name", .kind = ARG_TEXT, .value = "TEXT", .offset = offsetof(struct lock_settings, name),
+    {.name = "name",
+     .kind = ARG_TEXT,
+     .value = "TEXT",
+     .offset = offsetof(struct lock_settings, name),
      .help = "what 'mcomp lock list' shows; default: host name and\nprocess id"},
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "PLACE", .kind = ARG_PLACE, .words = "list", .offset = offsetof(struct lock_settings, location),
+    {.name = "PLACE",
+     .kind = ARG_PLACE,
+     .words = "list",
+     .offset = offsetof(struct lock_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
 
@@ -60,9 +76,9 @@ struct lock_runner {
     bool pending, held, lost;
     bool replaced; /* The lock's memory was replaced, so look up its name again. */
     enum cli_exit failure;
-    int signal; /* Signal that interrupted the wait, or 0. */
-    pid_t child; /* The running command, or 0. */
-    int status;  /* Wait status of the command once it has exited. */
+    int signal;       /* Signal that interrupted the wait, or 0. */
+    pid_t child;      /* The running command, or 0. */
+    int status;       /* Wait status of the command once it has exited. */
     uint64_t kill_ns; /* When to kill the command if the lock is lost. */
     char name[NAME_BYTES];
 };
@@ -99,7 +115,8 @@ static void kill_command(struct lock_runner *runner)
     runner->child = 0;
 }
 
-/** Handles one signal. SIGCHLD reaps the command. Other signals are forwarded to the command, or cancel the wait if it has not started. */
+/** Handles one signal. SIGCHLD reaps the command. Other signals are forwarded to the command, or cancel the wait if it
+ *  has not started. */
 static void handle_signal(struct lock_runner *runner)
 {
     bool by_terminal;
@@ -109,7 +126,8 @@ static void handle_signal(struct lock_runner *runner)
             runner->child = 0;
     } else if (number && !runner->child) {
         runner->signal = number;
-    } else if (number && !by_terminal) { /* Signals from the terminal already reach the command, so forward only the others. */
+    } else if (number && !by_terminal) {
+        /* Signals from the terminal already reach the command, so forward only the others. */
         (void)kill(runner->child, number);
     }
 }
@@ -121,7 +139,10 @@ static void wait_for_event(struct lock_runner *runner)
                            {.fd = runner->guard.supervisor_fd, .events = POLLIN}};
     uint64_t now_ns = clock_mono_ns();
     mcomp_queue_flush(runner->queue);
-    if (poll(fds, 3, !runner->lost ? -1 : now_ns < runner->kill_ns ? (int)((runner->kill_ns - now_ns) / 1000000u) + 1 : 0) < 0)
+    if (poll(fds, 3,
+             !runner->lost              ? -1
+             : now_ns < runner->kill_ns ? (int)((runner->kill_ns - now_ns) / 1000000u) + 1
+                                        : 0) < 0)
         return;
     if (fds[2].revents) {
         runner->signal = SIGKILL; /* The supervisor was killed. */
@@ -157,7 +178,8 @@ static enum cli_exit start_command(struct lock_runner *runner, char **line)
     if (error == 0)
         return CLI_DONE;
     runner->child = 0;
-    return cli_quit(runner->cli, (enum cli_exit)(error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", line[0], strerror(error));
+    return cli_quit(runner->cli, (enum cli_exit)(error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE),
+                    "cannot run %s: %s", line[0], strerror(error));
 }
 
 /* ---- locking ---- */
@@ -171,25 +193,33 @@ static enum cli_exit run_locked(struct lock_runner *runner, char **line)
         guard_kill_descendants(); /* Kill any children that the command left behind. */
     if (code != CLI_DONE || runner->lost)
         return code != CLI_DONE ? code : CLI_FAILED;
-    return (enum cli_exit)(WIFEXITED(runner->status) ? WEXITSTATUS(runner->status) : SIGNAL_CODE + WTERMSIG(runner->status));
+    return (enum cli_exit)(WIFEXITED(runner->status) ? WEXITSTATUS(runner->status)
+                                                     : SIGNAL_CODE + WTERMSIG(runner->status));
 }
 
 static uint32_t to_timeout_ms(uint64_t ns)
 {
-    return ns == NOT_GIVEN || ns / 1000000u >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT : (uint32_t)((ns + 999999u) / 1000000u);
+    return ns == NOT_GIVEN || ns / 1000000u >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT
+                                                                : (uint32_t)((ns + 999999u) / 1000000u);
 }
 
 /** Acquires the lock at `address`. `until_ns` is the deadline, or NOT_GIVEN to wait forever. */
 static enum cli_exit acquire_lock(struct lock_runner *runner, uint64_t address, uint64_t until_ns)
 {
     const struct lock_settings *settings = runner->settings;
-    const struct mcomp_lock_options params = {.shared = settings->shared, .no_wait = settings->wait_ns == 0,
+    const struct mcomp_lock_options params = {.shared = settings->shared,
+                                              .no_wait = settings->wait_ns == 0,
                                               .name = settings->name ? settings->name : runner->name,
-                                              .lease_ms = to_timeout_ms(settings->lease_ns), .lost = lost_cb, .arg = runner};
+                                              .lease_ms = to_timeout_ms(settings->lease_ns),
+                                              .lost = lost_cb,
+                                              .arg = runner};
     struct mcomp_error error;
-    uint64_t now_ns = clock_mono_ns(), left_ns = until_ns == NOT_GIVEN ? NOT_GIVEN : until_ns > now_ns ? until_ns - now_ns : 0;
+    uint64_t now_ns = clock_mono_ns(), left_ns = until_ns == NOT_GIVEN ? NOT_GIVEN
+                                                 : until_ns > now_ns   ? until_ns - now_ns
+                                                                       : 0;
     uint32_t timeout_ms = settings->wait_ns == 0 ? cli_timeout_ms(runner->cli) : to_timeout_ms(left_ns);
-    if (mcomp_queue_lock_take(runner->queue, address, &params, &runner->lock, timeout_ms, acquired_cb, runner, &error) != MCOMP_OK)
+    if (mcomp_queue_lock_take(runner->queue, address, &params, &runner->lock, timeout_ms, acquired_cb, runner,
+                              &error) != MCOMP_OK)
         return cli_fail(runner->cli, &error, false);
     runner->pending = true;
     runner->replaced = false;

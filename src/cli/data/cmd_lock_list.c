@@ -16,12 +16,15 @@ struct list_settings {
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "PLACE", .kind = ARG_PLACE, .offset = offsetof(struct list_settings, location),
+    {.name = "PLACE",
+     .kind = ARG_PLACE,
+     .offset = offsetof(struct list_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
 
 enum { COLUMN_NAME, COLUMN_HELD, COLUMN_USER, COLUMNS };
-static const struct table_column columns[COLUMNS] = {{.title = "HOLDER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
+static const struct table_column columns[COLUMNS] = {
+    {.title = "HOLDER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
 
 static bool fill_table(struct table *table, const struct mcomp_lock_holder *holders, size_t count)
 {
@@ -30,14 +33,17 @@ static bool fill_table(struct table *table, const struct mcomp_lock_holder *hold
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
-        snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, holders[i].name[0] ? holders[i].name : "(unnamed)");
-        snprintf(row[COLUMN_HELD].text, TABLE_CELL_BYTES, "%s", units_format_duration(holders[i].held_ms * 1000000, held));
+        snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
+                 holders[i].name[0] ? holders[i].name : "(unnamed)");
+        snprintf(row[COLUMN_HELD].text, TABLE_CELL_BYTES, "%s",
+                 units_format_duration(holders[i].held_ms * 1000000, held));
         snprintf(row[COLUMN_USER].text, TABLE_CELL_BYTES, "%s", holders[i].user);
     }
     return true;
 }
 
-static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
+static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_lock_state *state,
+                                   const struct mcomp_lock_holder *holders, size_t count)
 {
     struct table table = {.columns = columns, .column_count = COLUMNS};
     if (count > 0 && !cli_print_table(cli, &table, fill_table(&table, holders, count)))
@@ -53,14 +59,17 @@ static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_loc
     return CLI_DONE;
 }
 
-static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
+static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state,
+                          const struct mcomp_lock_holder *holders, size_t count)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < count; i++)
-        json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "name", output_json_text(holders[i].name), "user", output_json_text(holders[i].user),
-                                              "id", output_json_value(holders[i].id), "held_ms", output_json_number(holders[i].held_ms)));
-    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "address", output_json_number(address), "number", output_json_number(state->number), "shared",
-                     state->shared, "holders", list, "total", output_json_number(state->holders), "waiting", output_json_number(state->waiting), "unclaimed",
+        json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "name", output_json_text(holders[i].name), "user",
+                                              output_json_text(holders[i].user), "id", output_json_value(holders[i].id),
+                                              "held_ms", output_json_number(holders[i].held_ms)));
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "address", output_json_number(address), "number",
+                     output_json_number(state->number), "shared", state->shared, "holders", list, "total",
+                     output_json_number(state->holders), "waiting", output_json_number(state->waiting), "unclaimed",
                      output_json_number(state->unclaimed));
 }
 
@@ -77,7 +86,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
-    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count))) : print_holders(cli, &state, holders, count);
+    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count)))
+                     : print_holders(cli, &state, holders, count);
 }
 
 const struct command command_lock_list = {

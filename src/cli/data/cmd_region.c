@@ -30,7 +30,10 @@ struct list_settings {
 };
 
 static const struct arg_spec list_options[] = {
-    {.name = "user", .kind = ARG_TEXT, .value = "NAME", .offset = offsetof(struct list_settings, user),
+    {.name = "user",
+     .kind = ARG_TEXT,
+     .value = "NAME",
+     .offset = offsetof(struct list_settings, user),
      .help = "only the regions that match this user's names or\nread_names, and its quota"},
 };
 
@@ -45,8 +48,10 @@ static size_t keep_matching(struct mcomp_region_info *list, size_t count, const 
     return kept;
 }
 
-/** Prints the regions and the quota of `user`. If that is NULL, prints all regions, and the caller's quota if it has one. Reorders `list`. */
-static enum cli_exit print_list(const struct cli *cli, struct mcomp *grid, struct mcomp_region_info *list, size_t count, const char *user)
+/** Prints the regions and the quota of `user`. If that is NULL, prints all regions, and the caller's quota if it has
+ *  one. Reorders `list`. */
+static enum cli_exit print_list(const struct cli *cli, struct mcomp *grid, struct mcomp_region_info *list, size_t count,
+                                const char *user)
 {
     struct quota_report own, requested = {0};
     struct mcomp_error error;
@@ -62,7 +67,8 @@ static enum cli_exit print_list(const struct cli *cli, struct mcomp *grid, struc
     if (requested.count && own.count && strcmp(quota->user, own.users->user) != 0)
         cli_message(cli, "warning: the list has only the regions that user %s may see", own.users->user);
     struct structure *structures = suspects_inspect_regions(cli, grid, list, count);
-    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid), quota) : CLI_FAILED;
+    enum cli_exit code =
+        structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid), quota) : CLI_FAILED;
     if (code == CLI_DONE)
         suspects_print_advice(cli, structures, count);
     free(structures);
@@ -89,7 +95,8 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
             return cli_quit(cli, CLI_FAILED, "out of memory");
         status = mcomp_region_list(grid, list, capacity, &count, timeout_ms, &error);
     } while (status == MCOMP_OK && count > capacity);
-    enum cli_exit code = status == MCOMP_OK ? print_list(cli, grid, list, count, settings->user) : cli_fail(cli, &error, false);
+    enum cli_exit code =
+        status == MCOMP_OK ? print_list(cli, grid, list, count, settings->user) : cli_fail(cli, &error, false);
     free(list);
     return code;
 }
@@ -150,26 +157,52 @@ struct create_settings {
 static const struct create_settings create_defaults = {.at = NOT_GIVEN, .node = NOT_GIVEN};
 
 static const struct arg_spec create_options[] = {
-    {.name = "align", .kind = ARG_BYTES, .value = "SIZE", .offset = offsetof(struct create_settings, alignment),
+    {.name = "align",
+     .kind = ARG_BYTES,
+     .value = "SIZE",
+     .offset = offsetof(struct create_settings, alignment),
      .help = "a power of 2 of which the address is a multiple;\ndefault 64, for regions of 4KiB or more 4KiB"},
-    {.name = "node", .kind = ARG_COUNT, .value = "I", .min = 0, .max = 255, .offset = offsetof(struct create_settings, node),
+    {.name = "node",
+     .kind = ARG_COUNT,
+     .value = "I",
+     .min = 0,
+     .max = 255,
+     .offset = offsetof(struct create_settings, node),
      .help = "keep it on this node; default: on any one node where\nit fits, otherwise across nodes"},
-    {.name = "at", .kind = ARG_BYTES, .value = "ADDR", .offset = offsetof(struct create_settings, at),
+    {.name = "at",
+     .kind = ARG_BYTES,
+     .value = "ADDR",
+     .offset = offsetof(struct create_settings, at),
      .help = "name the bytes that are there already; they are not\nchanged, now or when the region is dropped"},
-    {.name = "type", .kind = ARG_TEXT, .value = "TYPE", .offset = offsetof(struct create_settings, type),
+    {.name = "type",
+     .kind = ARG_TEXT,
+     .value = "TYPE",
+     .offset = offsetof(struct create_settings, type),
      .help = "it holds an array with elements of this type, as\nnumpy names them: f8, uint8, '>i4'"},
-    {.name = "shape", .kind = ARG_TEXT, .value = "NxN...", .offset = offsetof(struct create_settings, shape),
+    {.name = "shape",
+     .kind = ARG_TEXT,
+     .value = "NxN...",
+     .offset = offsetof(struct create_settings, shape),
      .help = "dimensions of the array: 1000 or 1000x3"},
-    {.name = "if-missing", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, if_missing),
+    {.name = "if-missing",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct create_settings, if_missing),
      .help = "succeed if there is such a region already"},
-    {.name = "over-disk", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, over_disk),
+    {.name = "over-disk",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct create_settings, over_disk),
      .help = "a disk that used the whole grid is no longer\nneeded, so names may be stored in its last bytes"},
 };
 
 static const struct arg_spec create_operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct create_settings, name),
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct create_settings, name),
      .help = "1 to 64 letters, digits and characters of ._-/:,\nbeginning with a letter; a colon counts as two"},
-    {.name = "SIZE", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct create_settings, bytes),
+    {.name = "SIZE",
+     .kind = ARG_BYTES,
+     .optional = true,
+     .offset = offsetof(struct create_settings, bytes),
      .help = "number of bytes; not needed with --type"},
 };
 
@@ -195,7 +228,8 @@ static bool parse_shape(const char *text, uint64_t shape[MCOMP_REGION_DIMENSIONS
     return false;
 }
 
-static enum cli_exit create_region(const struct cli *cli, const struct create_settings *settings, const struct mcomp_region_options *options)
+static enum cli_exit create_region(const struct cli *cli, const struct create_settings *settings,
+                                   const struct mcomp_region_options *options)
 {
     struct mcomp_error error;
     struct mcomp_region *region;
@@ -205,7 +239,8 @@ static enum cli_exit create_region(const struct cli *cli, const struct create_se
     enum cli_exit code = CLI_DONE;
     if (settings->over_disk)
         grid_set_end_usage(grid, END_USE_NONE);
-    if (mcomp_region_create(grid, settings->name, settings->bytes, options, &region, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+    if (mcomp_region_create(grid, settings->name, settings->bytes, options, &region, cli_timeout_ms(cli), &error) !=
+        MCOMP_OK) {
         code = cli_fail(cli, &error, false);
     } else {
         const struct mcomp_region_info *info = mcomp_region_info(region);
@@ -237,7 +272,8 @@ static enum cli_exit run_create(const struct cli *cli, const void *opaque)
     if (!settings->type != !settings->shape)
         return cli_quit(cli, CLI_USAGE, "an array needs both --type and --shape");
     if (settings->shape && !parse_shape(settings->shape, shape, &options.dimensions))
-        return cli_quit(cli, CLI_USAGE, "--shape: write 1 to %u numbers with x between them: 1000 or 1000x3", MCOMP_REGION_DIMENSIONS_MAX);
+        return cli_quit(cli, CLI_USAGE, "--shape: write 1 to %u numbers with x between them: 1000 or 1000x3",
+                        MCOMP_REGION_DIMENSIONS_MAX);
     if (!settings->type && settings->bytes == 0)
         return cli_quit(cli, CLI_USAGE, "SIZE is missing: the number of bytes, at least 1");
     return create_region(cli, settings, &options);
@@ -300,7 +336,10 @@ struct drop_settings {
 };
 
 static const struct arg_spec drop_options[] = {
-    {.name = "erase", .kind = ARG_FLAG, .offset = offsetof(struct drop_settings, erase), .help = "also clear bytes that were named with --at"},
+    {.name = "erase",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct drop_settings, erase),
+     .help = "also clear bytes that were named with --at"},
 };
 
 static const struct arg_spec drop_operands[] = {
@@ -308,7 +347,8 @@ static const struct arg_spec drop_operands[] = {
 };
 
 /** Zeroes a region that was created over existing data. Its name keeps other regions out of the memory meanwhile. */
-static enum mcomp_status erase_in_place(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status erase_in_place(struct mcomp *grid, const char *name, uint32_t timeout_ms,
+                                        struct mcomp_error *error)
 {
     static char zeros[256 << 10];
     struct mcomp_region *region;
@@ -317,7 +357,8 @@ static enum mcomp_status erase_in_place(struct mcomp *grid, const char *name, ui
         return status;
     uint64_t bytes = mcomp_region_info(region)->in_place ? mcomp_region_info(region)->bytes : 0;
     for (uint64_t at = 0; at < bytes && status == MCOMP_OK; at += sizeof zeros)
-        status = mcomp_region_write(region, at, zeros, bytes - at < sizeof zeros ? bytes - at : sizeof zeros, timeout_ms, error);
+        status = mcomp_region_write(region, at, zeros, bytes - at < sizeof zeros ? bytes - at : sizeof zeros,
+                                    timeout_ms, error);
     mcomp_region_close(region);
     return status;
 }

@@ -23,7 +23,8 @@ struct trust_result {
     bool raced;                         /* the directory has changed meanwhile, and nothing was stored */
 };
 
-static enum mcomp_status clear_flags(const struct region_call *call, struct region_directory *directory, const char *name, struct trust_result *result)
+static enum mcomp_status clear_flags(const struct region_call *call, struct region_directory *directory,
+                                     const char *name, struct trust_result *result)
 {
     const struct region_entry *found, *changed[REGION_DICT_PARTS_MAX];
     struct err err;
@@ -35,15 +36,19 @@ static enum mcomp_status clear_flags(const struct region_call *call, struct regi
         struct region_entry *entry = &directory->entries[i];
         if (!suspects_match(entry, result->name))
             continue;
-        entry->is_suspect = entry->is_protected = false; /* encoding protects it again if it has a hash range or is extended */
+        /* encoding protects it again if it has a hash range or is extended */
+        entry->is_suspect = entry->is_protected = false;
         changed[result->count++] = entry;
     }
-    enum mcomp_status status = result->count ? region_store_entries(call, directory, changed, result->count, &result->raced) : MCOMP_OK;
+    enum mcomp_status status =
+        result->count ? region_store_entries(call, directory, changed, result->count, &result->raced) : MCOMP_OK;
     if (status != MCOMP_PERMISSION_DENIED)
         return status;
     /* The node's message is meant for old clients that create regions, and advises an upgrade. */
-    (void)err_set(&err, status, "this user may not trust a suspect region: ask an administrator to check its data, and to run 'mcomp region trust %s'",
-                  result->name);
+    (void)err_set(
+        &err, status,
+        "this user may not trust a suspect region: ask an administrator to check its data, and to run 'mcomp region trust %s'",
+        result->name);
     return region_set_error(call, &err);
 }
 
@@ -63,8 +68,11 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
             return cli_fail(cli, &error, false);
     } while (result.raced);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s, s:b}", "trusted", result.name, "was_suspect", result.count > 0)));
-    printf(result.count ? "%s is trusted: users whose patterns match it can use it again\n" : "%s is not suspect: nothing was changed\n", result.name);
+        return cli_json_done(
+            cli, output_json(json_pack("{s:s, s:b}", "trusted", result.name, "was_suspect", result.count > 0)));
+    printf(result.count ? "%s is trusted: users whose patterns match it can use it again\n"
+                        : "%s is not suspect: nothing was changed\n",
+           result.name);
     return CLI_DONE;
 }
 

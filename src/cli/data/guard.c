@@ -17,10 +17,12 @@
 
 /* ---- signals ---- */
 
-/** Returns true for signals that are not forwarded: faults of this process, non-terminating signals, and those that cannot be caught. */
+/** Returns true for signals that are not forwarded: faults of this process, non-terminating signals, and those that
+ *  cannot be caught. */
 static bool is_unforwarded_signal(int number)
 {
-    static const int unforwarded[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGABRT, SIGSYS, SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
+    static const int unforwarded[] = {SIGSEGV, SIGBUS,   SIGFPE, SIGILL,  SIGTRAP, SIGABRT, SIGSYS,
+                                      SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
     for (size_t i = 0; i < sizeof unforwarded / sizeof *unforwarded; i++)
         if (unforwarded[i] == number)
             return true;
@@ -32,13 +34,15 @@ static bool is_stop_signal(int number)
     return number == SIGTSTP || number == SIGTTIN || number == SIGTTOU;
 }
 
-/** Collects SIGCHLD and the signals that would terminate this process. Ignored signals, as under nohup, stay ignored. */
+/** Collects SIGCHLD and the signals that would terminate this process. Ignored signals, as under nohup, stay
+ *  ignored. */
 static void collect_forwarded_signals(sigset_t *set)
 {
     struct sigaction now;
     sigemptyset(set);
     for (int i = 1; i <= SIGRTMAX; i++)
-        if (!is_unforwarded_signal(i) && !is_stop_signal(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
+        if (!is_unforwarded_signal(i) && !is_stop_signal(i) && sigaction(i, NULL, &now) == 0 &&
+            now.sa_handler != SIG_IGN)
             sigaddset(set, i);
     sigaddset(set, SIGCHLD);
 }
@@ -99,7 +103,8 @@ bool guard_fork_worker(struct guard *guard, int *code)
     }
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L);
     if (guard->supervisor_fd >= 0)
-        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* Rename the worker, so that 'pkill mcomp' does not match it. */
+        /* Rename the worker, so that 'pkill mcomp' does not match it. */
+        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L);
     guard->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     sigaddset(&signals, SIGTSTP);
     sigaddset(&signals, SIGTTIN);
@@ -117,7 +122,8 @@ int guard_read_signal(const struct guard *guard, bool *by_terminal)
         bool alone = guard->supervisor_fd < 0;
         *by_terminal = alone ? info.ssi_code == SI_KERNEL : info.ssi_int;
         /* Ignore signals sent here directly, since the supervisor gets them too and forwards them. */
-        if (info.ssi_signo == SIGCHLD || alone || (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->supervisor))
+        if (info.ssi_signo == SIGCHLD || alone ||
+            (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->supervisor))
             return (int)info.ssi_signo;
     }
     return 0;
@@ -167,7 +173,8 @@ static pid_t read_parent_pid(const char *pid)
     return name_end && sscanf(name_end, ") %*c %d", &parent) == 1 ? (pid_t)parent : 0;
 }
 
-/** Kills only direct children in each pass. As a subreaper, this process inherits their children, so the loop eventually reaches all descendants. */
+/** Kills only direct children in each pass. As a subreaper, this process inherits their children, so the loop
+ *  eventually reaches all descendants. */
 void guard_kill_descendants(void)
 {
     pid_t self = getpid();

@@ -17,8 +17,9 @@
 enum { COLUMN_NAME, COLUMN_ADDRESS, COLUMN_SIZE, COLUMN_NODES, COLUMN_HOLDS, COLUMN_CREATED, COLUMN_ACCESS, COLUMNS };
 
 static const struct table_column columns[COLUMNS] = {
-    [COLUMN_NAME] = {"NAME", false, 0},   [COLUMN_ADDRESS] = {"ADDRESS", true, 0}, [COLUMN_SIZE] = {"SIZE", true, 0},
-    [COLUMN_NODES] = {"NODES", false, 1}, [COLUMN_HOLDS] = {"HOLDS", false, 0},    [COLUMN_CREATED] = {"CREATED", false, 2},
+    [COLUMN_NAME] = {"NAME", false, 0},     [COLUMN_ADDRESS] = {"ADDRESS", true, 0},
+    [COLUMN_SIZE] = {"SIZE", true, 0},      [COLUMN_NODES] = {"NODES", false, 1},
+    [COLUMN_HOLDS] = {"HOLDS", false, 0},   [COLUMN_CREATED] = {"CREATED", false, 2},
     [COLUMN_ACCESS] = {"ACCESS", false, 0},
 };
 
@@ -57,13 +58,14 @@ static const struct mcomp_region_info *find_region(const struct mcomp_region_inf
 
 static void mark_nodes(struct region_summary *summary, const struct mcomp_region_info *info, uint64_t segment_size)
 {
-    for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size && node < GRID_NODES_MAX; node++)
+    for (uint64_t node = info->address / segment_size;
+         node <= (info->address + info->bytes - 1) / segment_size && node < GRID_NODES_MAX; node++)
         summary->is_on[node] = true;
 }
 
 /** Adds the other parts of a multi-node dictionary to its row. */
-static void add_parts(struct region_summary *summary, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
-                      uint64_t segment_size)
+static void add_parts(struct region_summary *summary, const struct mcomp_region_info *list,
+                      const struct structure *structures, size_t count, uint64_t segment_size)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; i < count; i++) {
@@ -101,8 +103,10 @@ static void format_node_list(const struct region_summary *summary, char *text, s
     }
 }
 
-/** Like quota_get_access(), but returns "none" for a matching region that is suspect, since patterns give no access to it. */
-static const char *get_access(const struct user_quota *quota, const struct mcomp_region_info *info, const struct structure *structure)
+/** Like quota_get_access(), but returns "none" for a matching region that is suspect, since patterns give no access to
+ *  it. */
+static const char *get_access(const struct user_quota *quota, const struct mcomp_region_info *info,
+                              const struct structure *structure)
 {
     const char *access = quota_get_access(quota, info->name);
     return access && structure->is_suspect ? "none" : access;
@@ -120,7 +124,8 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
     format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
     const char *holds = info->type[0] ? format_array(info, text) : structure_format_summary(&summary->structure, held);
-    snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, summary->structure.is_suspect ? "SUSPECT" : holds);
+    snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
+             summary->structure.is_suspect ? "SUSPECT" : holds);
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
     if (quota) {
         const char *access = get_access(quota, info, &summary->structure);
@@ -129,7 +134,8 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     return true;
 }
 
-static json_t *region_json(const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
+static json_t *region_json(const struct mcomp_region_info *info, const struct structure *structure,
+                           uint64_t segment_size)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     bool is_extra_part = region_part_number(info, base_name);
@@ -138,15 +144,17 @@ static json_t *region_json(const struct mcomp_region_info *info, const struct st
         json_array_append_new(shape, output_json_number(info->shape[i]));
     for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size; node++)
         json_array_append_new(nodes, json_integer((json_int_t)node));
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o, s:b}", "name", info->name, "address", output_json_number(info->address),
-                     "length", output_json_number(info->bytes), "nodes", nodes, "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape,
-                     "id", output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
-                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null(),
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o, s:b}", "name", info->name, "address",
+                     output_json_number(info->address), "length", output_json_number(info->bytes), "nodes", nodes,
+                     "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id",
+                     output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns",
+                     output_json_number(info->created_ns), "in_place", info->in_place, "structure",
+                     structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null(),
                      "suspect", structure->is_suspect);
 }
 
-static json_t *list_json(const struct mcomp_region_info *list, const struct structure *structures, size_t count, uint64_t segment_size,
-                         const struct user_quota *quota)
+static json_t *list_json(const struct mcomp_region_info *list, const struct structure *structures, size_t count,
+                         uint64_t segment_size, const struct user_quota *quota)
 {
     json_t *array = json_array();
     for (size_t i = 0; i < count; i++) {
@@ -155,7 +163,8 @@ static json_t *list_json(const struct mcomp_region_info *list, const struct stru
             json_object_set_new(region, "access", json_pack("s?", get_access(quota, &list[i], &structures[i])));
         json_array_append_new(array, region);
     }
-    return quota ? json_pack("{s:o, s:o}", "regions", array, "quota", quota_json(quota)) : json_pack("{s:o}", "regions", array);
+    return quota ? json_pack("{s:o, s:o}", "regions", array, "quota", quota_json(quota))
+                 : json_pack("{s:o}", "regions", array);
 }
 
 static void print_empty_list(const struct user_quota *quota)
@@ -165,11 +174,13 @@ static void print_empty_list(const struct user_quota *quota)
     else if (user_quota_has_patterns(quota))
         printf("No region matches the patterns of user %s.\n", quota->user);
     else
-        printf("User %s has neither names nor read_names. 'mcomp config check' shows its rights by range.\n", quota->user);
+        printf("User %s has neither names nor read_names. 'mcomp config check' shows its rights by range.\n",
+               quota->user);
 }
 
-enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
-                                uint64_t segment_size, const struct user_quota *quota)
+enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list,
+                                const struct structure *structures, size_t count, uint64_t segment_size,
+                                const struct user_quota *quota)
 {
     if (cli->json)
         return cli_json_done(cli, output_json(list_json(list, structures, count, segment_size, quota)));
@@ -195,7 +206,8 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
     return CLI_DONE;
 }
 
-enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
+enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info *info,
+                           const struct structure *structure, uint64_t segment_size)
 {
     char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES], nodes[UNITS_TEXT_BYTES], size[OUTPUT_BYTES_BYTES];
     if (cli->json)
@@ -210,9 +222,11 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     if (structure->kind != STRUCTURE_NONE || structure->read_status != MCOMP_OK)
         printf("holds      %s\n", structure_format_summary(structure, held));
     if (structure->parts > 1)
-        printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts, strchr(info->name, '/') + 1);
+        printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts,
+               strchr(info->name, '/') + 1);
     else if (structure->is_part)
-        printf("part       one of several: 'mcomp dict status %s' shows the whole dictionary\n", strchr(info->name, '/') + 1);
+        printf("part       one of several: 'mcomp dict status %s' shows the whole dictionary\n",
+               strchr(info->name, '/') + 1);
     printf("alignment  %" PRIu64 "\n", info->alignment);
     printf("created    %s\n", clock_format_utc(info->created_ns, text));
     if (info->in_place)

@@ -9,7 +9,8 @@ bool suspects_match(const struct region_entry *entry, const char *name)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     return entry->is_suspect && entry->state == REGION_IN_USE &&
-           (strcmp(entry->info.name, name) == 0 || (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0));
+           (strcmp(entry->info.name, name) == 0 ||
+            (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0));
 }
 
 bool suspects_include(const struct region_directory *directory, const char *name)
@@ -20,7 +21,8 @@ bool suspects_include(const struct region_directory *directory, const char *name
     return false;
 }
 
-struct structure *suspects_inspect_regions(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *regions, size_t count)
+struct structure *suspects_inspect_regions(const struct cli *cli, struct mcomp *grid,
+                                           const struct mcomp_region_info *regions, size_t count)
 {
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
@@ -45,6 +47,8 @@ void suspects_print_advice(const struct cli *cli, const struct structure *struct
     while (i < count && !structures[i].is_suspect)
         i++;
     if (i < count && !cli->json)
-        cli_message(cli, "a SUSPECT region may hold another user's data since a recovery, and is closed to users with names: an administrator must check it, "
-                    "and run 'mcomp region trust NAME' or 'mcomp region drop NAME'");
+        cli_message(
+            cli,
+            "a SUSPECT region may hold another user's data since a recovery, and is closed to users with names: an administrator must check it, "
+            "and run 'mcomp region trust NAME' or 'mcomp region drop NAME'");
 }

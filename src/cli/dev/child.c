@@ -25,8 +25,9 @@
 static bool find_in_directory(const char *directory, size_t directory_bytes, const char *name, char path[PATH_MAX])
 {
     char candidate[PATH_MAX];
-    return snprintf(candidate, sizeof candidate, "%.*s/%s", (int)directory_bytes, directory, name) < (int)sizeof candidate && access(candidate, X_OK) == 0 &&
-           realpath(candidate, path);
+    return snprintf(candidate, sizeof candidate, "%.*s/%s", (int)directory_bytes, directory, name) <
+               (int)sizeof candidate &&
+           access(candidate, X_OK) == 0 && realpath(candidate, path);
 }
 
 static enum mcomp_status find_program(const char *name, const char *path_in_build, char path[PATH_MAX], struct err *err)
@@ -60,8 +61,8 @@ const char *child_format_name(const struct plan *plan, uint32_t index, char name
     if (index == CHILD_PROBE || process.program == PLAN_WEB)
         snprintf(name, CHILD_NAME_BYTES, "%s", index == CHILD_PROBE ? "readiness-probe" : "web");
     else
-        snprintf(name, CHILD_NAME_BYTES, "%s-%" PRIu32 "%s", process.program == PLAN_SERVER ? "mcompd" : "mcomp-snapd", process.node,
-                 process.second ? "-second" : "");
+        snprintf(name, CHILD_NAME_BYTES, "%s-%" PRIu32 "%s", process.program == PLAN_SERVER ? "mcompd" : "mcomp-snapd",
+                 process.node, process.second ? "-second" : "");
     return name;
 }
 
@@ -72,9 +73,10 @@ static const char *format_log_path(const struct local_grid *grid, uint32_t index
     return path;
 }
 
-/** Returns the message of the last line of a child's log, or of a recent line that contains `text` unless that is NULL. Returns an empty string if there
- *  is none. The result points into `tail`. */
-static const char *read_message(const struct local_grid *grid, uint32_t index, const char *text, char tail[LOG_TAIL_BYTES])
+/** Returns the message of the last line of a child's log, or of a recent line that contains `text` unless that is NULL.
+ *  Returns an empty string if there is none. The result points into `tail`. */
+static const char *read_message(const struct local_grid *grid, uint32_t index, const char *text,
+                                char tail[LOG_TAIL_BYTES])
 {
     static const char key[] = " msg=\"";
     char path[LOG_PATH_BYTES];
@@ -110,7 +112,8 @@ void child_describe_exit(const struct local_grid *grid, uint32_t index, int stat
     char name[CHILD_NAME_BYTES], tail[LOG_TAIL_BYTES];
     child_format_name(&grid->plan, index, name);
     if (WIFSIGNALED(status))
-        err_set(err, MCOMP_ABORTED, "%s was killed by signal %d (%s)", name, WTERMSIG(status), strsignal(WTERMSIG(status)));
+        err_set(err, MCOMP_ABORTED, "%s was killed by signal %d (%s)", name, WTERMSIG(status),
+                strsignal(WTERMSIG(status)));
     else if (WEXITSTATUS(status) == 0)
         err_set(err, MCOMP_ABORTED, "%s has exited", name);
     else
@@ -138,7 +141,8 @@ static _Noreturn void exit_with_errno(const char *subject)
 /** Detaches the child from the user's terminal, signal mask and settings for other grids. */
 static void isolate_child(const struct local_grid *grid, int log_fd, pid_t supervisor)
 {
-    static const char *const variables[] = {"MCOMP_URL", "MCOMP_CONFIG", "MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY", "NOTIFY_SOCKET", "WATCHDOG_USEC"};
+    static const char *const variables[] = {"MCOMP_URL", "MCOMP_CONFIG",  "MCOMP_CA",     "MCOMP_CERT",
+                                            "MCOMP_KEY", "NOTIFY_SOCKET", "WATCHDOG_USEC"};
     sigset_t none;
     if (prctl(PR_SET_PDEATHSIG, (long)SIGKILL, 0L, 0L, 0L) != 0 || getppid() != supervisor)
         _exit(CLI_FAILED);
@@ -164,18 +168,24 @@ static _Noreturn void exec_daemon(const struct local_grid *grid, struct plan_pro
     char node[16], pid[16];
     snprintf(node, sizeof node, "%" PRIu32, process.node);
     snprintf(pid, sizeof pid, "%d", (int)getpid());
-    if (dup2(socket_fd, NOTIFY_LISTEN_FD) >= 0 && fcntl(NOTIFY_LISTEN_FD, F_SETFD, 0) == 0 && setenv("LISTEN_FDS", "1", 1) == 0 &&
-        setenv("LISTEN_PID", pid, 1) == 0)
-        execl(program, program, "--config", grid->config_path, "--node", node, process.second ? "--second" : NULL, NULL);
+    if (dup2(socket_fd, NOTIFY_LISTEN_FD) >= 0 && fcntl(NOTIFY_LISTEN_FD, F_SETFD, 0) == 0 &&
+        setenv("LISTEN_FDS", "1", 1) == 0 && setenv("LISTEN_PID", pid, 1) == 0)
+        execl(program, program, "--config", grid->config_path, "--node", node, process.second ? "--second" : NULL,
+              NULL);
     exit_with_errno(program);
 }
 
 static _Noreturn void serve_web(const struct local_grid *grid, int socket_fd)
 {
-    const struct cli cli = {.command = "web", .config_path = grid->config_path, .timeout_ns = UINT64_MAX, .usual_timeout_ms = CLI_TIMEOUT_DEFAULT_MS};
+    const struct cli cli = {.command = "web",
+                            .config_path = grid->config_path,
+                            .timeout_ns = UINT64_MAX,
+                            .usual_timeout_ms = CLI_TIMEOUT_DEFAULT_MS};
     struct web_options options = {.write = true, .socket_fd = socket_fd, .token = grid->web_token};
-    snprintf(options.listen.host, sizeof options.listen.host, "%.*s", (int)sizeof options.listen.host - 1, grid->plan.host);
-    /* The web server's temporary files belong in the workspace. They include Unix sockets, whose paths must be short. */
+    snprintf(options.listen.host, sizeof options.listen.host, "%.*s", (int)sizeof options.listen.host - 1,
+             grid->plan.host);
+    /* The web server's temporary files belong in the workspace. They include Unix sockets, whose paths must be
+     * short. */
     if (setenv("TMPDIR", "/proc/self/cwd", 1) != 0)
         exit_with_errno("TMPDIR");
     _exit((int)web_serve_until_stopped(&cli, &options));

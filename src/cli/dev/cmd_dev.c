@@ -25,19 +25,50 @@ struct dev_settings {
 static const struct dev_settings dev_defaults = {.size = SIZE_NOT_GIVEN};
 
 static const struct arg_spec dev_options[] = {
-    {.name = "nodes", .kind = ARG_COUNT, .value = "N", .offset = offsetof(struct dev_settings, nodes), .min = 1, .max = PLAN_NODES_MAX,
+    {.name = "nodes",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .offset = offsetof(struct dev_settings, nodes),
+     .min = 1,
+     .max = PLAN_NODES_MAX,
      .help = "number of nodes; default 3"},
-    {.name = "size", .kind = ARG_BYTES, .value = "SIZE", .offset = offsetof(struct dev_settings, size),
+    {.name = "size",
+     .kind = ARG_BYTES,
+     .value = "SIZE",
+     .offset = offsetof(struct dev_settings, size),
      .help = "memory of each node; default 64MiB, or less if\n/dev/shm is small"},
-    {.name = "copies", .kind = ARG_COUNT, .value = "N", .offset = offsetof(struct dev_settings, copies), .min = 1, .max = 2, .words = "1|2",
+    {.name = "copies",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .offset = offsetof(struct dev_settings, copies),
+     .min = 1,
+     .max = 2,
+     .words = "1|2",
      .help = "copies of each byte, 1 or 2; default 1"},
-    {.name = "data", .kind = ARG_FOLDER, .value = "DIR", .offset = offsetof(struct dev_settings, data),
+    {.name = "data",
+     .kind = ARG_FOLDER,
+     .value = "DIR",
+     .offset = offsetof(struct dev_settings, data),
      .help = "keep the data in DIR between runs, with a journal"},
-    {.name = "port", .kind = ARG_COUNT, .value = "PORT", .offset = offsetof(struct dev_settings, port), .min = 1, .max = UINT16_MAX,
+    {.name = "port",
+     .kind = ARG_COUNT,
+     .value = "PORT",
+     .offset = offsetof(struct dev_settings, port),
+     .min = 1,
+     .max = UINT16_MAX,
      .help = "first of the grid's ports; default 7100, or the\nnext free range"},
-    {.name = "free-ports", .kind = ARG_FLAG, .offset = offsetof(struct dev_settings, free_ports), .help = "use any free ports, as for tests"},
-    {.name = "no-web", .kind = ARG_FLAG, .offset = offsetof(struct dev_settings, no_web), .help = "do not serve the web page"},
-    {.name = "listen", .kind = ARG_TEXT, .value = "HOST", .offset = offsetof(struct dev_settings, listen),
+    {.name = "free-ports",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct dev_settings, free_ports),
+     .help = "use any free ports, as for tests"},
+    {.name = "no-web",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct dev_settings, no_web),
+     .help = "do not serve the web page"},
+    {.name = "listen",
+     .kind = ARG_TEXT,
+     .value = "HOST",
+     .offset = offsetof(struct dev_settings, listen),
      .help = "address to listen on; default $MCOMP_DEV_LISTEN,\nor 127.0.0.1"},
 };
 
@@ -67,7 +98,8 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
     if (code != MCOMP_OK)
         return code;
     if (plan->segment_size)
-        return journals_has_memory(plan->grid, 0) ? MCOMP_OK : plan_check_size(plan, err); /* memory that was kept already has its space */
+        /* memory that was kept already has its space */
+        return journals_has_memory(plan->grid, 0) ? MCOMP_OK : plan_check_size(plan, err);
     plan->segment_size = PLAN_DEFAULT_SIZE;
     uint64_t wanted_shm_mib = plan_recommend_shm_mib(plan);
     code = plan_choose_size(plan, err);
@@ -92,7 +124,8 @@ static enum mcomp_status create_files(struct local_grid *grid, struct err *err)
     return code;
 }
 
-/** Reports the nodes of a data directory that have lost all their files, and would start empty. Returns true if there are any. */
+/** Reports the nodes of a data directory that have lost all their files, and would start empty. Returns true if there
+ *  are any. */
 static bool report_missing_nodes(const struct local_grid *grid)
 {
     char state_path[PATH_MAX + 16];
@@ -107,10 +140,12 @@ static bool report_missing_nodes(const struct local_grid *grid)
         return false;
     snprintf(state_path, sizeof state_path, "%s/" PLAN_STATE_DIRECTORY, grid->data.path);
     (void)!durable_file_create_directory(state_path); /* mcompd --reset records itself only in an existing directory */
-    err_set(&err, MCOMP_DATA_LOSS, "the journal and the state file of node %" PRIu32 "%s are missing from %s: put them back", missing[0],
+    err_set(&err, MCOMP_DATA_LOSS,
+            "the journal and the state file of node %" PRIu32 "%s are missing from %s: put them back", missing[0],
             count > 1 ? " and others" : "", grid->data.path);
     (void)cli_fail_err(grid->cli, &err);
-    cli_message(grid->cli, "to give up that data and continue with zeros in its place, or to restore a snapshot afterwards, run:");
+    cli_message(grid->cli,
+                "to give up that data and continue with zeros in its place, or to restore a snapshot afterwards, run:");
     for (uint32_t i = 0; i < count; i++)
         remedy_print_server_command(grid, missing[i], "--reset");
     remedy_print_start_command(grid->data.path);
@@ -126,11 +161,15 @@ static const char *choose_listen_host(const struct dev_settings *settings)
 static enum cli_exit run_dev(const struct cli *cli, const void *opaque)
 {
     const struct dev_settings *settings = opaque;
-    const struct ports_request ports = {.host = choose_listen_host(settings), .first = (uint32_t)settings->port, .kernel_picks = settings->free_ports};
+    const struct ports_request ports = {
+        .host = choose_listen_host(settings), .first = (uint32_t)settings->port, .kernel_picks = settings->free_ports};
     struct local_grid grid = {
         .cli = cli,
-        .plan = {.nodes = (uint32_t)settings->nodes, .copies = (uint32_t)settings->copies,
-                 .segment_size = settings->size == SIZE_NOT_GIVEN ? 0 : settings->size, .journal = settings->data != NULL, .web = !settings->no_web},
+        .plan = {.nodes = (uint32_t)settings->nodes,
+                 .copies = (uint32_t)settings->copies,
+                 .segment_size = settings->size == SIZE_NOT_GIVEN ? 0 : settings->size,
+                 .journal = settings->data != NULL,
+                 .web = !settings->no_web},
         .data = {.lock_fd = -1},
     };
     struct err err;

@@ -37,7 +37,8 @@ static enum mcomp_status lock_directory(const struct data_dir *data, struct err 
             return err_sys(err, errno, "cannot lock %s", data->path);
         (void)poll(NULL, 0, RETRY_MS);
     }
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "another mcomp dev is using %s: stop it, or name another directory", data->path);
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "another mcomp dev is using %s: stop it, or name another directory",
+                   data->path);
 }
 
 /** Returns true if the directory has a configuration file that `mcomp dev` wrote. */
@@ -52,7 +53,8 @@ static bool has_own_config(const struct data_dir *data)
     return matches;
 }
 
-/** Refuses a directory with files. Hidden files, lost+found, and the scratch file of an interrupted first start do not count. */
+/** Refuses a directory with files. Hidden files, lost+found, and the scratch file of an interrupted first start do not
+ *  count. */
 static enum mcomp_status check_empty(const struct data_dir *data, struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
@@ -60,8 +62,11 @@ static enum mcomp_status check_empty(const struct data_dir *data, struct err *er
     if (!listing)
         return err_sys(err, errno, "cannot read %s", data->path);
     for (const struct dirent *entry; code == MCOMP_OK && (entry = readdir(listing));)
-        if (entry->d_name[0] != '.' && strcmp(entry->d_name, "lost+found") != 0 && strcmp(entry->d_name, PLAN_CONFIG_FILE ".tmp") != 0)
-            code = err_set(err, MCOMP_FAILED_PRECONDITION, "%s is not empty, and has no " PLAN_CONFIG_FILE " from mcomp dev: name a new or empty directory",
+        if (entry->d_name[0] != '.' && strcmp(entry->d_name, "lost+found") != 0 &&
+            strcmp(entry->d_name, PLAN_CONFIG_FILE ".tmp") != 0)
+            code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "%s is not empty, and has no " PLAN_CONFIG_FILE
+                           " from mcomp dev: name a new or empty directory",
                            data->path);
     closedir(listing);
     return code;
@@ -77,7 +82,8 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
     if (code != MCOMP_OK)
         return code;
     if (!plan_is_local_grid(config.grid, config.nodes))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "%s was edited: undo the change, or run the grid with mcompd", path);
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "%s was edited: undo the change, or run the grid with mcompd",
+                       path);
     memcpy(stored->grid, config.grid, sizeof stored->grid);
     stored->nodes = config.nodes;
     stored->copies = config.copies;
@@ -99,12 +105,17 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
         data->is_new = code == MCOMP_OK;
         return code;
     }
-    if ((plan->nodes && plan->nodes != stored.nodes) || (plan->segment_size && plan->segment_size != stored.segment_size))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s holds a grid with --nodes %" PRIu32 " and --size %s, which cannot change: leave out these "
-                       "options, or name another directory", data->path, stored.nodes, units_format_bytes(stored.segment_size, size));
+    if ((plan->nodes && plan->nodes != stored.nodes) ||
+        (plan->segment_size && plan->segment_size != stored.segment_size))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s holds a grid with --nodes %" PRIu32 " and --size %s, which cannot change: leave out these "
+                       "options, or name another directory",
+                       data->path, stored.nodes, units_format_bytes(stored.segment_size, size));
     if (plan->copies && plan->copies != stored.copies)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s holds a grid with --copies %" PRIu32 ", which cannot change: leave out this option, or name "
-                       "another directory", data->path, stored.copies);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s holds a grid with --copies %" PRIu32 ", which cannot change: leave out this option, or name "
+                       "another directory",
+                       data->path, stored.copies);
     plan->copies = stored.copies;
     memcpy(plan->grid, stored.grid, sizeof plan->grid);
     plan->nodes = stored.nodes;
@@ -121,7 +132,8 @@ enum mcomp_status data_dir_open(struct data_dir *data, const char *path, struct 
         return err_sys(err, errno, "cannot use %s as the data directory", path);
     enum mcomp_status code = lock_directory(data, err);
     if (code == MCOMP_OK && journal_filesystem_is_volatile(data->path))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a reboot empties: name a directory on a disk", data->path);
+        code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s is in memory (tmpfs), which a reboot empties: name a directory on a disk", data->path);
     if (code == MCOMP_OK)
         code = adopt_grid(data, plan, err);
     if (code != MCOMP_OK)
@@ -152,8 +164,10 @@ bool data_dir_is_unfinished(const char *path)
 
 bool data_dir_lacks_node(const struct data_dir *data, const char *grid, uint32_t node)
 {
-    static const char *const files[][2] = {{PLAN_JOURNAL_DIRECTORY, JOURNAL_SUFFIX}, {PLAN_JOURNAL_DIRECTORY, ".second" JOURNAL_SUFFIX},
-                                           {PLAN_STATE_DIRECTORY, ".memory"}, {PLAN_STATE_DIRECTORY, ".reset"}};
+    static const char *const files[][2] = {{PLAN_JOURNAL_DIRECTORY, JOURNAL_SUFFIX},
+                                           {PLAN_JOURNAL_DIRECTORY, ".second" JOURNAL_SUFFIX},
+                                           {PLAN_STATE_DIRECTORY, ".memory"},
+                                           {PLAN_STATE_DIRECTORY, ".reset"}};
     char name[ENTRY_PATH_BYTES];
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         snprintf(name, sizeof name, "%s/%s.%" PRIu32 "%s", files[i][0], grid, node, files[i][1]);
@@ -165,7 +179,8 @@ bool data_dir_lacks_node(const struct data_dir *data, const char *grid, uint32_t
 
 void data_dir_discard_new(const struct data_dir *data)
 {
-    static const char *const names[] = {PLAN_JOURNAL_DIRECTORY, "snapshots", PLAN_STATE_DIRECTORY, PLAN_CONFIG_FILE, FIRST_START_FILE};
+    static const char *const names[] = {PLAN_JOURNAL_DIRECTORY, "snapshots", PLAN_STATE_DIRECTORY, PLAN_CONFIG_FILE,
+                                        FIRST_START_FILE};
     char path[ENTRY_PATH_BYTES];
     for (size_t i = 0; data->is_new && i < sizeof names / sizeof *names; i++) {
         snprintf(path, sizeof path, "%s/%s", data->path, names[i]);

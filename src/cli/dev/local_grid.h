@@ -20,7 +20,8 @@ struct local_grid {
     char server_path[PATH_MAX], snapd_path[PATH_MAX]; /* the executables */
     char web_token[WEB_TOKEN_TEXT_BYTES];
     bool has_requested_recovery; /* the user has been told to run mcomp recover */
-    uint64_t wanted_shm_mib; /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */
+    /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */
+    uint64_t wanted_shm_mib;
 };
 
 #endif

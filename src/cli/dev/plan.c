@@ -14,7 +14,7 @@
 #define MIB (UINT64_C(1) << 20)
 #define SMALLEST_SIZE MIB
 #define ESTIMATED_SIZE_MAX (UINT64_C(1) << 56) /* keeps the sum for all nodes from overflowing */
-#define SERVER_THREADS 3u /* the defaults of io_threads and workers */
+#define SERVER_THREADS 3u                      /* the defaults of io_threads and workers */
 
 uint32_t plan_count_processes(const struct plan *plan)
 {
@@ -26,32 +26,38 @@ struct plan_process plan_get_process(const struct plan *plan, uint32_t index)
     uint32_t group = index / plan->nodes;
     if (group >= 2 * plan->copies)
         return (struct plan_process){.program = PLAN_WEB};
-    return (struct plan_process){.program = group % 2 ? PLAN_SNAPD : PLAN_SERVER, .node = index % plan->nodes, .second = group >= 2};
+    return (struct plan_process){
+        .program = group % 2 ? PLAN_SNAPD : PLAN_SERVER, .node = index % plan->nodes, .second = group >= 2};
 }
 
 void plan_generate_name(struct plan *plan)
 {
     uint32_t random;
-    MC_ASSERT(getrandom(&random, sizeof random, 0) == (ssize_t)sizeof random); /* short requests cannot fail once the entropy pool is ready */
+    /* short requests cannot fail once the entropy pool is ready */
+    MC_ASSERT(getrandom(&random, sizeof random, 0) == (ssize_t)sizeof random);
     snprintf(plan->grid, sizeof plan->grid, PLAN_GRID_PREFIX "%08" PRIx32, random);
 }
 
 bool plan_is_local_grid(const char *grid, uint32_t nodes)
 {
-    return nodes >= 1 && nodes <= PLAN_NODES_MAX && strncmp(grid, PLAN_GRID_PREFIX, strlen(PLAN_GRID_PREFIX)) == 0 && !strpbrk(grid, "./");
+    return nodes >= 1 && nodes <= PLAN_NODES_MAX && strncmp(grid, PLAN_GRID_PREFIX, strlen(PLAN_GRID_PREFIX)) == 0 &&
+           !strpbrk(grid, "./");
 }
 
-/** Returns max_message for a segment size. Each server thread reserves that much shared memory, so small segments get less than the usual 4 MiB. */
+/** Returns max_message for a segment size. Each server thread reserves that much shared memory, so small segments get
+ *  less than the usual 4 MiB. */
 static uint64_t choose_max_message(uint64_t segment_size)
 {
     return segment_size >= 32 * MIB ? 4 * MIB : segment_size >= 8 * MIB ? MIB : MIB / 2;
 }
 
-/** Returns an upper bound of the shared memory that the grid needs to start, or at its peak: during a snapshot under full write load. */
+/** Returns an upper bound of the shared memory that the grid needs to start, or at its peak: during a snapshot under
+ *  full write load. */
 static uint64_t estimate_shared_memory(const struct plan *plan, bool at_peak)
 {
     uint64_t size = plan->segment_size < ESTIMATED_SIZE_MAX ? plan->segment_size : ESTIMATED_SIZE_MAX;
-    uint64_t overhead = at_peak ? size / 8 + size / 2 + 2 * MIB : size / 5 + 3 * MIB / 2; /* metadata, and pages preserved for a snapshot */
+    /* metadata, and pages preserved for a snapshot */
+    uint64_t overhead = at_peak ? size / 8 + size / 2 + 2 * MIB : size / 5 + 3 * MIB / 2;
     return (size + overhead + SERVER_THREADS * choose_max_message(size)) * plan->nodes * plan->copies;
 }
 
@@ -59,13 +65,15 @@ struct shm_space {
     uint64_t used, free; /* bytes */
 };
 
-/** Measures /dev/shm. It counts as unlimited if it has no size, or cannot be examined, which the servers then report. */
+/** Measures /dev/shm. It counts as unlimited if it has no size, or cannot be examined, which the servers then
+ *  report. */
 static struct shm_space measure_shared_memory(void)
 {
     struct statvfs shm;
     if (statvfs("/dev/shm", &shm) != 0 || !shm.f_blocks)
         return (struct shm_space){.free = UINT64_MAX};
-    return (struct shm_space){.used = (uint64_t)(shm.f_blocks - shm.f_bavail) * shm.f_frsize, .free = (uint64_t)shm.f_bavail * shm.f_frsize};
+    return (struct shm_space){.used = (uint64_t)(shm.f_blocks - shm.f_bavail) * shm.f_frsize,
+                              .free = (uint64_t)shm.f_bavail * shm.f_frsize};
 }
 
 uint64_t plan_recommend_shm_mib(const struct plan *plan)
@@ -79,9 +87,12 @@ static enum mcomp_status check_space(const struct plan *plan, bool at_peak, stru
     uint64_t free_bytes = measure_shared_memory().free, mib = plan_recommend_shm_mib(plan);
     if (estimate_shared_memory(plan, at_peak) <= free_bytes)
         return MCOMP_OK;
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "/dev/shm has %s free, and this grid needs up to %s: use fewer --nodes%s, or enlarge /dev/shm "
-                   "(mount -o remount,size=%" PRIu64 "m /dev/shm; docker run --shm-size=%" PRIu64 "m)", units_format_bytes(free_bytes, available),
-                   units_format_bytes(estimate_shared_memory(plan, true), needed), plan->segment_size > SMALLEST_SIZE ? " or a smaller --size" : "", mib, mib);
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                   "/dev/shm has %s free, and this grid needs up to %s: use fewer --nodes%s, or enlarge /dev/shm "
+                   "(mount -o remount,size=%" PRIu64 "m /dev/shm; docker run --shm-size=%" PRIu64 "m)",
+                   units_format_bytes(free_bytes, available),
+                   units_format_bytes(estimate_shared_memory(plan, true), needed),
+                   plan->segment_size > SMALLEST_SIZE ? " or a smaller --size" : "", mib, mib);
 }
 
 enum mcomp_status plan_check_size(const struct plan *plan, struct err *err)
@@ -101,8 +112,10 @@ enum mcomp_status plan_choose_size(struct plan *plan, struct err *err)
 static void print_config(const struct plan *plan, FILE *out)
 {
     static const char *const keys[] = {"address", "snapshot_address", "second_address", "second_snapshot_address"};
-    fprintf(out, PLAN_CONFIG_HEADER "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\ncopies = %" PRIu32 "\nstate = \"%s\"\n", plan->grid,
-            plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
+    fprintf(out,
+            PLAN_CONFIG_HEADER "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\ncopies = %" PRIu32
+                               "\nstate = \"%s\"\n",
+            plan->grid, plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
     fputs("migration = \"full\"\n", out);
     if (plan->journal)
         fputs("journal = \"always\"\njournal_directory = \"" PLAN_JOURNAL_DIRECTORY "\"\n", out);
@@ -112,7 +125,8 @@ static void print_config(const struct plan *plan, FILE *out)
             fprintf(out, " %s = \"%s:%u\" ", keys[group], plan->host, plan->port[group * plan->nodes + node]);
         fputs("}\n", out);
     }
-    fprintf(out, "server { max_message = %" PRIu64 " }\nsnapshot { directory = \"snapshots\"  copies = 1 }\n", choose_max_message(plan->segment_size));
+    fprintf(out, "server { max_message = %" PRIu64 " }\nsnapshot { directory = \"snapshots\"  copies = 1 }\n",
+            choose_max_message(plan->segment_size));
 }
 
 enum mcomp_status plan_write_config(const struct plan *plan, const char *directory, struct err *err)

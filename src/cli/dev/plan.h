@@ -37,7 +37,8 @@ struct plan {
 
 uint32_t plan_count_processes(const struct plan *plan);
 
-/** Returns a process by its index. The order is: home servers, their snapshot processes, second servers, their snapshot processes, web page. */
+/** Returns a process by its index. The order is: home servers, their snapshot processes, second servers, their snapshot
+ *  processes, web page. */
 struct plan_process plan_get_process(const struct plan *plan, uint32_t index);
 
 /** Gives the grid a random name. */
@@ -46,16 +47,19 @@ void plan_generate_name(struct plan *plan);
 /** Returns true if `mcomp dev` can have created a grid with this name and number of nodes. */
 bool plan_is_local_grid(const char *grid, uint32_t nodes);
 
-/** Returns the size of /dev/shm, in MiB, that has space for its present contents and for the grid, even during a snapshot under full write load. */
+/** Returns the size of /dev/shm, in MiB, that has space for its present contents and for the grid, even during a
+ *  snapshot under full write load. */
 uint64_t plan_recommend_shm_mib(const struct plan *plan);
 
 /** Checks that /dev/shm has space for all nodes to start. Errors: RESOURCE_EXHAUSTED, with the size to give it. */
 MUST_CHECK enum mcomp_status plan_check_size(const struct plan *plan, struct err *err);
 
-/** Sets the segment size to PLAN_DEFAULT_SIZE, halved until the grid fits into /dev/shm. Errors: RESOURCE_EXHAUSTED if even the smallest size does not. */
+/** Sets the segment size to PLAN_DEFAULT_SIZE, halved until the grid fits into /dev/shm. Errors: RESOURCE_EXHAUSTED if
+ *  even the smallest size does not. */
 MUST_CHECK enum mcomp_status plan_choose_size(struct plan *plan, struct err *err);
 
-/** Atomically writes PLAN_CONFIG_FILE into a directory. The grid keeps its state, journals and snapshots in the same directory. */
+/** Atomically writes PLAN_CONFIG_FILE into a directory. The grid keeps its state, journals and snapshots in the same
+ *  directory. */
 MUST_CHECK enum mcomp_status plan_write_config(const struct plan *plan, const char *directory, struct err *err);
 
 #endif

@@ -33,11 +33,12 @@ static in_port_t *find_port(struct address *address)
 
 static bool is_loopback(const struct address *address)
 {
-    return address->any.sa_family == AF_INET ? ntohl(address->v4.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+    return address->any.sa_family == AF_INET ? ntohl(address->v4.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET
+                                             : IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
 }
 
-/** Resolves the host to listen on, preferring IPv4, and sets the host that clients connect to. For a wildcard address that is the loopback address, which
- *  is also right outside a container that publishes the same ports. */
+/** Resolves the host to listen on, preferring IPv4, and sets the host that clients connect to. For a wildcard address
+ *  that is the loopback address, which is also right outside a container that publishes the same ports. */
 static enum mcomp_status resolve_host(const char *host, struct address *address, struct plan *plan, struct err *err)
 {
     struct config_endpoint endpoint;
@@ -48,7 +49,8 @@ static enum mcomp_status resolve_host(const char *host, struct address *address,
     bool needs_brackets = strchr(host, ':') && host[0] != '[';
     int n = snprintf(text, sizeof text, "%s%s%s:1", needs_brackets ? "[" : "", host, needs_brackets ? "]" : "");
     if (n >= (int)sizeof text || endpoint_parse_listen(&endpoint, text, NULL) != MCOMP_OK)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "--listen: %s is not a host: write a name or an address without a port, such as 0.0.0.0",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "--listen: %s is not a host: write a name or an address without a port, such as 0.0.0.0",
                        text_quote(host, quoted));
     enum mcomp_status code = config_resolve(&endpoint, true, found, bytes, ADDRESSES_MAX, &count, err);
     if (code != MCOMP_OK)
@@ -65,7 +67,8 @@ static enum mcomp_status resolve_host(const char *host, struct address *address,
     return MCOMP_OK;
 }
 
-/** Binds a socket to *port, or to a free port if that is 0, and stores the port there. Returns the socket, or -1 with errno set. */
+/** Binds a socket to *port, or to a free port if that is 0, and stores the port there. Returns the socket, or -1 with
+ *  errno set. */
 static int open_socket(struct address address, uint16_t *port, bool listens)
 {
     int on = 1, fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -73,8 +76,10 @@ static int open_socket(struct address address, uint16_t *port, bool listens)
         return -1;
     *find_port(&address) = htons(*port);
     int failure = listener_bind_exclusive(fd, &address.any, address.bytes);
-    /* Connections inherit SO_REUSEADDR, and then do not keep the next grid from the port while they are in TIME_WAIT. */
-    if (!failure && listens && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 || listen(fd, BACKLOG) != 0))
+    /* Connections inherit SO_REUSEADDR, and then do not keep the next grid from the port while they are in
+     * TIME_WAIT. */
+    if (!failure && listens &&
+        (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 || listen(fd, BACKLOG) != 0))
         failure = errno;
     if (!failure && getsockname(fd, &address.any, &address.bytes) != 0)
         failure = errno;
@@ -88,11 +93,14 @@ static int open_socket(struct address address, uint16_t *port, bool listens)
 }
 
 /** Opens consecutive ports from `first`, or any free ones if that is 0. On failure, no socket stays open. */
-static enum mcomp_status open_range(struct ports *ports, const struct address *address, uint32_t first, struct plan *plan, struct err *err)
+static enum mcomp_status open_range(struct ports *ports, const struct address *address, uint32_t first,
+                                    struct plan *plan, struct err *err)
 {
     uint32_t count = plan_count_processes(plan);
     if (first + count - 1 > UINT16_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "--port: the grid needs %" PRIu32 " consecutive ports: write at most %" PRIu32, count, 65536 - count);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "--port: the grid needs %" PRIu32 " consecutive ports: write at most %" PRIu32, count,
+                       65536 - count);
     for (uint32_t i = 0; i < count; i++) {
         plan->port[i] = (uint16_t)(first ? first + i : 0);
         ports->fd[i] = open_socket(*address, &plan->port[i], plan_get_process(plan, i).program == PLAN_WEB);
@@ -103,8 +111,10 @@ static enum mcomp_status open_range(struct ports *ports, const struct address *a
         int failure = errno;
         ports_close(ports);
         if (failure == EADDRINUSE && first)
-            return err_sys(err, failure, "the grid needs ports %" PRIu32 " to %" PRIu32 ", and %u is taken: use another --port, or --free-ports", first,
-                           first + count - 1, plan->port[i]);
+            return err_sys(err, failure,
+                           "the grid needs ports %" PRIu32 " to %" PRIu32
+                           ", and %u is taken: use another --port, or --free-ports",
+                           first, first + count - 1, plan->port[i]);
         if (failure == EADDRNOTAVAIL)
             return err_sys(err, failure, "this machine does not have the address %s: check --listen", plan->host);
         return err_sys(err, failure, "cannot listen on %s:%u", plan->host, plan->port[i]);
@@ -112,7 +122,8 @@ static enum mcomp_status open_range(struct ports *ports, const struct address *a
     return MCOMP_OK;
 }
 
-enum mcomp_status ports_open(struct ports *ports, const struct ports_request *request, struct plan *plan, struct err *err)
+enum mcomp_status ports_open(struct ports *ports, const struct ports_request *request, struct plan *plan,
+                             struct err *err)
 {
     struct address address = {0};
     *ports = (struct ports){0};

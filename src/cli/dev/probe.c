@@ -29,7 +29,8 @@ static enum mcomp_status check_server(struct mcomp *grid, const struct config *c
     if (code != MCOMP_OK)
         return err_set(err, code, "%s", error.text);
     if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'", node);
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'",
+                       node);
     if (copy.copies < config->copies)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
     if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
@@ -55,11 +56,13 @@ static bool awaits_user(struct mcomp *grid, uint32_t node)
 {
     struct mcomp_error ignored;
     struct mcomp_recovery recovery;
+    /* that one waits for a node that is starting */
     return mcomp_node_recovery(grid, node, 0, &recovery, CALL_TIMEOUT_MS, &ignored) == MCOMP_OK && recovery.lost_ns &&
-           strstr(recovery.doing, "run 'mcomp recover'") && !strstr(recovery.doing, "will not come back"); /* that one waits for a node that is starting */
+           strstr(recovery.doing, "run 'mcomp recover'") && !strstr(recovery.doing, "will not come back");
 }
 
-static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, bool stop_for_recovery, struct err *err)
+static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, bool stop_for_recovery,
+                                        struct err *err)
 {
     uint64_t deadline_ns = clock_mono_ns() + READY_WAIT_NS;
     for (uint32_t node = 0; node < config->nodes;) {
@@ -83,7 +86,8 @@ enum mcomp_status probe_wait_until_ready(const char *config_path, bool stop_for_
     enum mcomp_status code = config_load(&config, config_path, NULL, err);
     if (code != MCOMP_OK)
         return code;
-    if (mcomp_open(&grid, config_path, &(struct mcomp_options){.client_name = "mcomp dev", .remote_only = 1}, &error) == MCOMP_OK) {
+    if (mcomp_open(&grid, config_path, &(struct mcomp_options){.client_name = "mcomp dev", .remote_only = 1}, &error) ==
+        MCOMP_OK) {
         code = wait_for_nodes(grid, &config, stop_for_recovery, err);
         mcomp_close(grid);
     } else {

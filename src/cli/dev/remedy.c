@@ -8,7 +8,8 @@
 /** Prints a word for a shell. Control characters are spelled as $'\ooo', so that they do not reach the terminal. */
 static void print_word(const char *word)
 {
-    const char *quote = word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./")] ? "'" : "";
+    const char *quote =
+        word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./")] ? "'" : "";
     fputs(quote, stderr);
     for (const unsigned char *at = (const unsigned char *)word; *at; at++) {
         if (*at == '\'')

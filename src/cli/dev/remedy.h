@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Prints, on standard error, the commands that make a data directory usable again. They are indented, and quoted for a shell. */
+/** Prints, on standard error, the commands that make a data directory usable again. They are indented, and quoted for a
+ *  shell. */
 #ifndef CLI_DEV_REMEDY_H
 #define CLI_DEV_REMEDY_H
 

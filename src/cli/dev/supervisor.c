@@ -29,13 +29,13 @@
 struct supervisor {
     struct local_grid *grid; /* borrowed */
     int signal_fd;           /* borrowed */
-    int command_fd;          /* borrowed; a pipe that the command closes to stop the grid, and the kernel if the command dies */
-    uint32_t count;          /* processes of the grid; the arrays are indexed like plan_get_process() */
+    int command_fd; /* borrowed; a pipe that the command closes to stop the grid, and the kernel if the command dies */
+    uint32_t count; /* processes of the grid; the arrays are indexed like plan_get_process() */
     pid_t pids[PLAN_PROCESSES_MAX]; /* 0 if not running */
     uint64_t started_ns[PLAN_PROCESSES_MAX];
     unsigned failures[PLAN_PROCESSES_MAX];
     bool needs_salvage[PLAN_NODES_MAX]; /* the node's server has refused its journal */
-    pid_t probe_pid; /* 0 if not running */
+    pid_t probe_pid;                    /* 0 if not running */
     bool is_ready, is_stopping;
     enum cli_exit code;
 };
@@ -93,7 +93,8 @@ static void handle_probe_exit(struct supervisor *self, int status)
 {
     struct err err;
     if (WIFEXITED(status) && WEXITSTATUS(status) == CHILD_EXIT_RECOVERY) {
-        cli_message(self->grid->cli, "a node has lost its data, and the grid waits for your decision. Run this in another terminal:");
+        cli_message(self->grid->cli,
+                    "a node has lost its data, and the grid waits for your decision. Run this in another terminal:");
         remedy_print_recover_command(self->grid);
         self->grid->has_requested_recovery = true;
         if (child_start(self->grid, CHILD_PROBE, &self->probe_pid, &err) != MCOMP_OK)
@@ -110,24 +111,28 @@ static void handle_probe_exit(struct supervisor *self, int status)
         return;
     }
     self->is_ready = true;
-    if (!banner_print(self->grid, self->pids) && !out_says_gone(errno)) { /* the main loop notices a reader that has exited */
+    /* the main loop notices a reader that has exited */
+    if (!banner_print(self->grid, self->pids) && !out_says_gone(errno)) {
         err_sys(&err, errno, "cannot write to standard output");
         fail(self, &err);
     }
 }
 
-/** Replaces a server's advice to salvage its journal, which lacks the options for this grid. Returns true if the error has such advice. */
+/** Replaces a server's advice to salvage its journal, which lacks the options for this grid. Returns true if the error
+ *  has such advice. */
 static bool replace_salvage_advice(struct err *err)
 {
     static const char advice[] = SALVAGE_ADVICE;
     const struct err original = *err;
     const char *start = strstr(original.text, advice);
     if (start)
-        err_set(err, original.code, "%.*sthe commands below%s", (int)(start - original.text), original.text, start + strlen(advice));
+        err_set(err, original.code, "%.*sthe commands below%s", (int)(start - original.text), original.text,
+                start + strlen(advice));
     return start != NULL;
 }
 
-/** Restarts a process, unless the grid is still starting or the process keeps failing. Being stopped or killed from outside is not a failure. */
+/** Restarts a process, unless the grid is still starting or the process keeps failing. Being stopped or killed from
+ *  outside is not a failure. */
 static void handle_process_exit(struct supervisor *self, uint32_t index, int status)
 {
     struct err err;
@@ -136,7 +141,8 @@ static void handle_process_exit(struct supervisor *self, uint32_t index, int sta
         self->needs_salvage[index] = replace_salvage_advice(&err);
     if (clock_mono_ns() - self->started_ns[index] >= STABLE_NS)
         self->failures[index] = 0;
-    self->failures[index] += WIFSIGNALED(status) ? WTERMSIG(status) != SIGKILL && WTERMSIG(status) != SIGTERM : WEXITSTATUS(status) != 0;
+    self->failures[index] +=
+        WIFSIGNALED(status) ? WTERMSIG(status) != SIGKILL && WTERMSIG(status) != SIGTERM : WEXITSTATUS(status) != 0;
     if (!self->is_ready) {
         fail(self, &err);
     } else if (self->failures[index] >= FAILURES_MAX) {
@@ -174,12 +180,14 @@ static void signal_children(const struct supervisor *self, int daemon_signal, in
 {
     for (uint32_t i = 0; i < self->count; i++)
         if (self->pids[i])
-            kill(self->pids[i], plan_get_process(&self->grid->plan, i).program == PLAN_WEB ? web_signal : daemon_signal);
+            kill(self->pids[i],
+                 plan_get_process(&self->grid->plan, i).program == PLAN_WEB ? web_signal : daemon_signal);
     if (self->probe_pid)
         kill(self->probe_pid, SIGKILL);
 }
 
-/** Stops all children and waits for them. Daemons whose data is about to be deleted need no orderly shutdown. The web page stops its own children. */
+/** Stops all children and waits for them. Daemons whose data is about to be deleted need no orderly shutdown. The web
+ *  page stops its own children. */
 static void stop_children(struct supervisor *self)
 {
     uint64_t deadline_ns = clock_mono_ns() + STOP_GRACE_NS;
@@ -188,12 +196,14 @@ static void stop_children(struct supervisor *self)
         uint64_t now_ns = clock_mono_ns();
         if (now_ns >= deadline_ns)
             signal_children(self, SIGKILL, SIGKILL);
-        (void)poll(&(struct pollfd){.fd = self->signal_fd, .events = POLLIN}, 1, now_ns >= deadline_ns ? -1 : (int)((deadline_ns - now_ns) / NS_PER_MS) + 1);
+        (void)poll(&(struct pollfd){.fd = self->signal_fd, .events = POLLIN}, 1,
+                   now_ns >= deadline_ns ? -1 : (int)((deadline_ns - now_ns) / NS_PER_MS) + 1);
         (void)read_signals(self->signal_fd);
     }
 }
 
-/** With two copies, a server that refuses its journal keeps running without a role, so the grid would never become ready. Stops the grid instead. */
+/** With two copies, a server that refuses its journal keeps running without a role, so the grid would never become
+ *  ready. Stops the grid instead. */
 static void check_refused_journals(struct supervisor *self)
 {
     struct err err;
@@ -209,7 +219,8 @@ static void check_refused_journals(struct supervisor *self)
 
 static void run_until_stopped(struct supervisor *self)
 {
-    struct pollfd fds[] = {{.fd = self->signal_fd, .events = POLLIN}, {.fd = self->command_fd, .events = POLLIN}, {.fd = STDOUT_FILENO}};
+    struct pollfd fds[] = {
+        {.fd = self->signal_fd, .events = POLLIN}, {.fd = self->command_fd, .events = POLLIN}, {.fd = STDOUT_FILENO}};
     while (!self->is_stopping) {
         bool watches_logs = !self->is_ready && self->grid->plan.copies > 1 && self->grid->plan.journal;
         (void)poll(fds, sizeof fds / sizeof *fds, watches_logs ? LOG_POLL_MS : -1);
@@ -224,7 +235,8 @@ static void run_until_stopped(struct supervisor *self)
     }
 }
 
-/** Prints the commands for a node with two copies. A process whose partner has an intact journal is reset, and gets that copy. */
+/** Prints the commands for a node with two copies. A process whose partner has an intact journal is reset, and gets
+ *  that copy. */
 static void print_pair_commands(const struct local_grid *grid, uint32_t node, bool was_refused)
 {
     bool home = journals_is_process_intact(grid->data.path, grid->plan.grid, node, false);
@@ -247,9 +259,12 @@ static void print_salvage_commands(const struct supervisor *self, bool is_memory
         was_refused |= self->needs_salvage[node];
     if (!was_refused && !is_memory_kept)
         return;
-    if (access(grid->config_path, F_OK) != 0 && plan_write_config(&grid->plan, grid->data.path, &err) != MCOMP_OK) /* it was deleted with the journals */
+    /* it was deleted with the journals */
+    if (access(grid->config_path, F_OK) != 0 && plan_write_config(&grid->plan, grid->data.path, &err) != MCOMP_OK)
         cli_message(grid->cli, "%s", err.text);
-    cli_message(grid->cli, "%s", is_memory_kept ? "to save the data in new journals, run:" : "to continue with the data that is left, run:");
+    cli_message(grid->cli, "%s",
+                is_memory_kept ? "to save the data in new journals, run:"
+                               : "to continue with the data that is left, run:");
     for (uint32_t node = 0; node < grid->plan.nodes; node++) {
         if (grid->plan.copies > 1 && !is_memory_kept)
             print_pair_commands(grid, node, self->needs_salvage[node]);
@@ -261,7 +276,8 @@ static void print_salvage_commands(const struct supervisor *self, bool is_memory
 
 static enum cli_exit supervise(struct local_grid *grid, int signal_fd, int command_fd)
 {
-    struct supervisor self = {.grid = grid, .signal_fd = signal_fd, .command_fd = command_fd, .count = plan_count_processes(&grid->plan)};
+    struct supervisor self = {
+        .grid = grid, .signal_fd = signal_fd, .command_fd = command_fd, .count = plan_count_processes(&grid->plan)};
     struct err err;
     for (uint32_t i = 0; i < self.count && !self.is_stopping; i++)
         start_process(&self, i);
@@ -282,7 +298,8 @@ static enum cli_exit supervise(struct local_grid *grid, int signal_fd, int comma
 
 /* ---- the command's process ---- */
 
-/** Waits for the supervisor and returns its status as waitpid(2) does. Closes `command_fd`, early if a signal stops the grid. */
+/** Waits for the supervisor and returns its status as waitpid(2) does. Closes `command_fd`, early if a signal stops the
+ *  grid. */
 static int wait_for_supervisor(pid_t supervisor, int signal_fd, int command_fd)
 {
     int status = 0;
@@ -327,8 +344,8 @@ enum cli_exit supervisor_run(struct local_grid *grid)
     if (supervisor > 0 && WIFEXITED(status))
         return (enum cli_exit)WEXITSTATUS(status);
     if (supervisor > 0)
-        err_set(&err, MCOMP_ABORTED, "the supervisor process was killed by signal %d (%s), and the grid with it", WTERMSIG(status),
-                strsignal(WTERMSIG(status)));
+        err_set(&err, MCOMP_ABORTED, "the supervisor process was killed by signal %d (%s), and the grid with it",
+                WTERMSIG(status), strsignal(WTERMSIG(status)));
     workspace_remove_abandoned(grid->cli);
     (void)cli_fail_err(grid->cli, &err);
     return CLI_FAILED;

@@ -81,8 +81,8 @@ void workspace_remove_tree(const char *path)
 static bool is_own_directory(const char *path)
 {
     struct stat info;
-    return path[0] == '/' && strncmp(strrchr(path, '/') + 1, DIRECTORY_PREFIX, strlen(DIRECTORY_PREFIX)) == 0 && lstat(path, &info) == 0 &&
-           S_ISDIR(info.st_mode) && info.st_uid == geteuid();
+    return path[0] == '/' && strncmp(strrchr(path, '/') + 1, DIRECTORY_PREFIX, strlen(DIRECTORY_PREFIX)) == 0 &&
+           lstat(path, &info) == 0 && S_ISDIR(info.st_mode) && info.st_uid == geteuid();
 }
 
 /** Removes the directory and the owner file. */
@@ -100,8 +100,12 @@ bool workspace_remove(const struct workspace *workspace, const struct cli *cli)
     const char *data_path = workspace->data_path;
     if (data_path[0] && !data_dir_is_unfinished(data_path) && journals_need_memory(data_path, workspace->grid)) {
         remove_files(workspace);
-        cli_message(cli, "a journal in %s is missing, damaged or incomplete, so the only copy of the data is in " SHARED_MEMORY "/" OBJECT_PREFIX "%s.*, "
-                    "which is kept. Save it before a reboot, or remove these files to discard it", data_path, workspace->grid);
+        cli_message(
+            cli,
+            "a journal in %s is missing, damaged or incomplete, so the only copy of the data is in " SHARED_MEMORY
+            "/" OBJECT_PREFIX "%s.*, "
+            "which is kept. Save it before a reboot, or remove these files to discard it",
+            data_path, workspace->grid);
         return false;
     }
     DIR *listing = opendir(SHARED_MEMORY);
@@ -117,7 +121,8 @@ bool workspace_remove(const struct workspace *workspace, const struct cli *cli)
 /** Removes the workspace of a locked owner file. */
 static void remove_abandoned(struct workspace *found, int fd, const struct cli *cli)
 {
-    if (pread(fd, found->directory, sizeof found->directory - 1, 0) < 0 || pread(fd, found->data_path, sizeof found->data_path - 1, DATA_PATH_OFFSET) < 0)
+    if (pread(fd, found->directory, sizeof found->directory - 1, 0) < 0 ||
+        pread(fd, found->data_path, sizeof found->data_path - 1, DATA_PATH_OFFSET) < 0)
         return;
     if (!found->directory[0]) { /* no server has started, so any memory was kept from an earlier run */
         remove_files(found);
@@ -127,7 +132,8 @@ static void remove_abandoned(struct workspace *found, int fd, const struct cli *
     }
 }
 
-/** Takes the grid lock of an owner file, waiting while the grid is stopping. Returns false if the grid is live, or has removed its workspace itself. */
+/** Takes the grid lock of an owner file, waiting while the grid is stopping. Returns false if the grid is live, or has
+ *  removed its workspace itself. */
 static bool lock_abandoned(int fd)
 {
     uint64_t deadline_ns = clock_mono_ns() + STOP_WAIT_NS;
@@ -145,7 +151,8 @@ static bool parse_owner_name(const char *name, char grid[GRID_NAME_BYTES_MAX + 1
     if (strncmp(name, OBJECT_PREFIX PLAN_GRID_PREFIX, strlen(OBJECT_PREFIX PLAN_GRID_PREFIX)) != 0)
         return false;
     const char *start = name + strlen(OBJECT_PREFIX), *end = strchr(start, '.');
-    return end && strcmp(end, OWNER_SUFFIX) == 0 && snprintf(grid, GRID_NAME_BYTES_MAX + 1, "%.*s", (int)(end - start), start) <= (int)GRID_NAME_BYTES_MAX;
+    return end && strcmp(end, OWNER_SUFFIX) == 0 &&
+           snprintf(grid, GRID_NAME_BYTES_MAX + 1, "%.*s", (int)(end - start), start) <= (int)GRID_NAME_BYTES_MAX;
 }
 
 void workspace_remove_abandoned(const struct cli *cli)
@@ -171,8 +178,11 @@ void workspace_remove_abandoned(const struct cli *cli)
 
 static enum mcomp_status refuse_running_grid(const char *grid, struct err *err)
 {
-    return err_set(err, MCOMP_ALREADY_EXISTS, "grid %s is already running, perhaps from a copy of the data directory: stop it first. If it is not, remove "
-                   SHARED_MEMORY "/" OBJECT_PREFIX "%s.*", grid, grid);
+    return err_set(
+        err, MCOMP_ALREADY_EXISTS,
+        "grid %s is already running, perhaps from a copy of the data directory: stop it first. If it is not, remove " SHARED_MEMORY
+        "/" OBJECT_PREFIX "%s.*",
+        grid, grid);
 }
 
 static bool has_objects(const char *grid)
@@ -192,7 +202,8 @@ static bool has_server(const char *grid)
     return false;
 }
 
-/** Creates the owner file and takes its locks. Until it is locked, another start may take it for abandoned and remove it; then this one tries again. */
+/** Creates the owner file and takes its locks. Until it is locked, another start may take it for abandoned and remove
+ *  it; then this one tries again. */
 static enum mcomp_status create_owner_file(struct workspace *workspace, struct err *err)
 {
     char path[OWNER_PATH_BYTES];
@@ -200,7 +211,8 @@ static enum mcomp_status create_owner_file(struct workspace *workspace, struct e
     for (;;) {
         int command_fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
         if (command_fd < 0)
-            return errno == EEXIST ? refuse_running_grid(workspace->grid, err) : err_sys(err, errno, "cannot create %s", path);
+            return errno == EEXIST ? refuse_running_grid(workspace->grid, err)
+                                   : err_sys(err, errno, "cannot create %s", path);
         struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = GRID_LOCK, .l_len = 1};
         int grid_fd = try_lock(command_fd, COMMAND_LOCK) ? open(path, O_RDWR | O_CLOEXEC) : -1;
         int failure = grid_fd >= 0 && fcntl(grid_fd, F_OFD_SETLKW, &lock) == 0 ? 0 : errno;
@@ -222,7 +234,8 @@ static enum mcomp_status create_directory(struct workspace *workspace, struct er
 {
     const char *variable = getenv("TMPDIR"), *parent = variable && variable[0] ? variable : "/tmp";
     char absolute[PATH_MAX], path[PATH_MAX + 32];
-    if (!realpath(parent, absolute) || snprintf(path, sizeof path, "%s/" DIRECTORY_PREFIX "XXXXXX", absolute) < 0 || !mkdtemp(path))
+    if (!realpath(parent, absolute) || snprintf(path, sizeof path, "%s/" DIRECTORY_PREFIX "XXXXXX", absolute) < 0 ||
+        !mkdtemp(path))
         return err_sys(err, errno, "cannot create a directory in %s (set TMPDIR to use another)", parent);
     size_t bytes = strlen(path); /* below PATH_MAX, or mkdtemp() would have failed */
     memcpy(workspace->directory, path, bytes + 1);
@@ -233,12 +246,14 @@ static enum mcomp_status create_directory(struct workspace *workspace, struct er
     return MCOMP_OK;
 }
 
-enum mcomp_status workspace_create(struct workspace *workspace, const char *grid, const char *data_path, struct err *err)
+enum mcomp_status workspace_create(struct workspace *workspace, const char *grid, const char *data_path,
+                                   struct err *err)
 {
     *workspace = (struct workspace){.command_lock_fd = -1, .grid_lock_fd = -1};
     snprintf(workspace->grid, sizeof workspace->grid, "%s", grid);
     snprintf(workspace->data_path, sizeof workspace->data_path, "%s", data_path);
-    if (data_path[0] ? has_server(grid) : has_objects(grid)) /* the memory of servers that were started by hand must not be removed with this workspace */
+    /* the memory of servers that were started by hand must not be removed with this workspace */
+    if (data_path[0] ? has_server(grid) : has_objects(grid))
         return refuse_running_grid(grid, err);
     enum mcomp_status code = create_owner_file(workspace, err);
     if (code != MCOMP_OK)

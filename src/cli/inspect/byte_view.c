@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-
 enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, const char *file)
 {
     struct err err;
@@ -12,7 +11,8 @@ enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, cons
     if (!file) {
         if (cli_open(cli, 0, &view->grid) != MCOMP_OK)
             return CLI_FAILED;
-        (void)!mcomp_refresh_nodes(view->grid, view->timeout_ms, NULL); /* if no node responds, the first read reports it */
+        /* if no node responds, the first read reports it */
+        (void)!mcomp_refresh_nodes(view->grid, view->timeout_ms, NULL);
         view->size = mcomp_total_size(view->grid);
         view->directory_end = mcomp_size(view->grid);
         view->segment_size = mcomp_segment_size(view->grid);
@@ -36,7 +36,8 @@ void byte_view_close(struct byte_view *view)
     *view = (struct byte_view){0};
 }
 
-enum mcomp_status byte_view_read(const struct byte_view *view, uint64_t address, void *bytes, uint64_t length, struct err *err)
+enum mcomp_status byte_view_read(const struct byte_view *view, uint64_t address, void *bytes, uint64_t length,
+                                 struct err *err)
 {
     struct mcomp_error error;
     if (view->reader)

@@ -43,7 +43,8 @@ static int compare_programs(const void *a, const void *b)
     order = order ? order : strcmp(left->program, right->program);
     order = order ? order : strcmp(left->library, right->library);
     order = order ? order : (left->process_id > right->process_id) - (left->process_id < right->process_id);
-    return order ? order : compare_texts(left->address, host_bytes(left->address), right->address, host_bytes(right->address));
+    return order ? order
+                 : compare_texts(left->address, host_bytes(left->address), right->address, host_bytes(right->address));
 }
 
 static void add_traffic(struct mcomp_traffic *to, const struct mcomp_traffic *from)
@@ -98,16 +99,41 @@ void client_rows_sort(struct client_row *rows, size_t count)
 /* ---- the table ---- */
 
 enum {
-    COLUMN_NODE, COLUMN_USER, COLUMN_PROGRAM, COLUMN_PROCESS, COLUMN_ADDRESS, COLUMN_CONNECTIONS, COLUMN_AGE, COLUMN_REQUESTS, COLUMN_WRITE_RATE,
-    COLUMN_READ_RATE, COLUMN_OPERATION_RATE, COLUMN_WRITTEN, COLUMN_READ, COLUMN_WRITES, COLUMN_READS, COLUMN_LIBRARY, COLUMNS
+    COLUMN_NODE,
+    COLUMN_USER,
+    COLUMN_PROGRAM,
+    COLUMN_PROCESS,
+    COLUMN_ADDRESS,
+    COLUMN_CONNECTIONS,
+    COLUMN_AGE,
+    COLUMN_REQUESTS,
+    COLUMN_WRITE_RATE,
+    COLUMN_READ_RATE,
+    COLUMN_OPERATION_RATE,
+    COLUMN_WRITTEN,
+    COLUMN_READ,
+    COLUMN_WRITES,
+    COLUMN_READS,
+    COLUMN_LIBRARY,
+    COLUMNS
 };
 
 static const struct table_column columns[COLUMNS] = {
-    [COLUMN_NODE] = {"NODE", true, 0},          [COLUMN_USER] = {"USER", false, 0},        [COLUMN_PROGRAM] = {"PROGRAM", false, 0},
-    [COLUMN_PROCESS] = {"PID", true, 5},        [COLUMN_ADDRESS] = {"FROM", false, 0},     [COLUMN_CONNECTIONS] = {"CONNS", true, 3},
-    [COLUMN_AGE] = {"FOR", true, 4},            [COLUMN_REQUESTS] = {"WAITING", true, 7},  [COLUMN_WRITE_RATE] = {"WRITTEN/s", true, 0},
-    [COLUMN_READ_RATE] = {"READ/s", true, 0},   [COLUMN_OPERATION_RATE] = {"OPS/s", true, 2}, [COLUMN_WRITTEN] = {"WRITTEN", true, 1},
-    [COLUMN_READ] = {"READ", true, 1},          [COLUMN_WRITES] = {"WRITES", true, 8},     [COLUMN_READS] = {"READS", true, 8},
+    [COLUMN_NODE] = {"NODE", true, 0},
+    [COLUMN_USER] = {"USER", false, 0},
+    [COLUMN_PROGRAM] = {"PROGRAM", false, 0},
+    [COLUMN_PROCESS] = {"PID", true, 5},
+    [COLUMN_ADDRESS] = {"FROM", false, 0},
+    [COLUMN_CONNECTIONS] = {"CONNS", true, 3},
+    [COLUMN_AGE] = {"FOR", true, 4},
+    [COLUMN_REQUESTS] = {"WAITING", true, 7},
+    [COLUMN_WRITE_RATE] = {"WRITTEN/s", true, 0},
+    [COLUMN_READ_RATE] = {"READ/s", true, 0},
+    [COLUMN_OPERATION_RATE] = {"OPS/s", true, 2},
+    [COLUMN_WRITTEN] = {"WRITTEN", true, 1},
+    [COLUMN_READ] = {"READ", true, 1},
+    [COLUMN_WRITES] = {"WRITES", true, 8},
+    [COLUMN_READS] = {"READS", true, 8},
     [COLUMN_LIBRARY] = {"LIBRARY", false, 9},
 };
 
@@ -122,11 +148,16 @@ static void fill_cells(struct table_cell *cells, const struct client_row *row)
     bool each = row->node != CLIENT_ANY_NODE;
     snprintf(cells[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, row->node);
     char user[sizeof client->user + sizeof " via " + sizeof row->origin.via];
-    snprintf(user, sizeof user, "%s%s%s", client->user, !*row->origin.via ? "" : *client->user ? " via " : "via ", row->origin.via);
+    snprintf(user, sizeof user, "%s%s%s", client->user,
+             !*row->origin.via ? ""
+             : *client->user   ? " via "
+                               : "via ",
+             row->origin.via);
     put_text(&cells[COLUMN_USER], user, TABLE_CELL_BYTES - 1, "-");
     put_text(&cells[COLUMN_PROGRAM], client->program, TABLE_CELL_BYTES - 1, "unknown");
     put_text(&cells[COLUMN_LIBRARY], client->library, TABLE_CELL_BYTES - 1, "unknown");
-    put_text(&cells[COLUMN_ADDRESS], client->address, each ? (int)TABLE_CELL_BYTES - 1 : host_bytes(client->address), "unknown");
+    put_text(&cells[COLUMN_ADDRESS], client->address, each ? (int)TABLE_CELL_BYTES - 1 : host_bytes(client->address),
+             "unknown");
     if (client->process_id)
         snprintf(cells[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%" PRIu64, client->process_id);
     else

@@ -10,11 +10,12 @@
 
 /** A table row for one connection, or for all connections of a program. */
 struct client_row {
-    const struct mcomp_client *client; /* Borrowed. The row's first connection, for the shared fields and the address. */
+    /* Borrowed. The row's first connection, for the shared fields and the address. */
+    const struct mcomp_client *client;
     struct client_origin origin;
-    uint32_t node;                     /* CLIENT_ANY_NODE in a merged row. */
+    uint32_t node; /* CLIENT_ANY_NODE in a merged row. */
     uint32_t connections, requests;
-    uint64_t connected_ms;             /* Age of the oldest connection. */
+    uint64_t connected_ms; /* Age of the oldest connection. */
     struct mcomp_traffic total, rate;
 };
 

@@ -12,7 +12,7 @@
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot.h"
 
-#define SESSIONS 256u    /* The maximum number of nodes in a grid. */
+#define SESSIONS 256u /* The maximum number of nodes in a grid. */
 #define CLIENTS_PER_REQUEST 256u
 
 struct clients_settings {
@@ -25,21 +25,28 @@ struct end_settings {
     const char *node;
 };
 
-#define NODE_OPTION(settings)                                                                                      \
-    {                                                                                                              \
-        .name = "node", .kind = ARG_TEXT, .value = "I", .words = "self", .offset = offsetof(struct settings, node), \
-        .help = "ask only this node; self: $MCOMP_NODE, else the node\nwhose address is this machine's"            \
-    }
+#define NODE_OPTION(settings)                   \
+    {.name = "node",                            \
+     .kind = ARG_TEXT,                          \
+     .value = "I",                              \
+     .words = "self",                           \
+     .offset = offsetof(struct settings, node), \
+     .help = "ask only this node; self: $MCOMP_NODE, else the node\nwhose address is this machine's"}
 
 static const struct arg_spec options[] = {
-    {.name = "each", .kind = ARG_FLAG, .offset = offsetof(struct clients_settings, each), .help = "show each connection separately"},
+    {.name = "each",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct clients_settings, each),
+     .help = "show each connection separately"},
     NODE_OPTION(clients_settings),
 };
 
 static const struct arg_spec end_options[] = {NODE_OPTION(end_settings)};
 
 static const struct arg_spec end_operands[] = {
-    {.name = "WHO", .kind = ARG_TEXT, .offset = offsetof(struct end_settings, client),
+    {.name = "WHO",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct end_settings, client),
      .help = "a user: ana, admin/bo; or an address: 192.0.2.7,\n192.0.2.7:51234, unix:4711"},
 };
 
@@ -50,11 +57,11 @@ struct clients_query {
     struct mcomp *grid; /* Borrowed. */
     uint32_t node, timeout_ms;
     enum mcomp_status status;
-    struct mcomp_error error;     /* Valid if `status` is not OK. */
-    struct mcomp_client *clients; /* Owned. */
+    struct mcomp_error error;      /* Valid if `status` is not OK. */
+    struct mcomp_client *clients;  /* Owned. */
     struct client_origin *origins; /* Owned. One for each client. */
     size_t count;
-    const char *user, *address;   /* Select the connections to close. */
+    const char *user, *address; /* Select the connections to close. */
     uint32_t ended;
 };
 
@@ -81,9 +88,10 @@ static void query_node(void *arg, uint32_t node)
     (void)queries->worker(&queries->query[node]);
 }
 
-/** Runs `worker` in parallel for all nodes, or only for `node` if it is not NULL. On CLI_DONE, the caller must call free_queries(). */
-static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, const char *node, void *(*worker)(void *), struct clients_query prototype,
-                                 struct clients_query **query, uint32_t *count)
+/** Runs `worker` in parallel for all nodes, or only for `node` if it is not NULL. On CLI_DONE, the caller must call
+ *  free_queries(). */
+static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, const char *node, void *(*worker)(void *),
+                                 struct clients_query prototype, struct clients_query **query, uint32_t *count)
 {
     prototype.grid = grid;
     prototype.timeout_ms = cli_timeout_ms(cli);
@@ -98,7 +106,8 @@ static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, cons
     if (node)
         (void)worker(*query);
     else
-        *count = grid_nodes_query_all(grid, NULL, prototype.timeout_ms, query_node, &(struct clients_queries){prototype, *query, worker});
+        *count = grid_nodes_query_all(grid, NULL, prototype.timeout_ms, query_node,
+                                      &(struct clients_queries){prototype, *query, worker});
     return CLI_DONE;
 }
 
@@ -120,7 +129,9 @@ static enum cli_exit report_errors(const struct cli *cli, const struct clients_q
         if (status == MCOMP_OK)
             continue;
         if (status == MCOMP_UNIMPLEMENTED)
-            cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: upgrade it",
+            cli_message(cli,
+                        "node %" PRIu32
+                        ": its server is of an earlier release, which does not know this command: upgrade it",
                         query[i].node);
         else
             cli_message(cli, "%s", query[i].error.text);
@@ -148,8 +159,9 @@ static void *list_node_clients(void *arg)
             snprintf(query->error.text, sizeof query->error.text, "out of memory");
             return NULL;
         }
-        query->status = clients_list(query->grid, query->node, query->count ? larger[query->count - 1].connection : 0, larger + query->count,
-                                     origins + query->count, CLIENTS_PER_REQUEST, &more, query->timeout_ms, &query->error);
+        query->status = clients_list(query->grid, query->node, query->count ? larger[query->count - 1].connection : 0,
+                                     larger + query->count, origins + query->count, CLIENTS_PER_REQUEST, &more,
+                                     query->timeout_ms, &query->error);
         query->count += more;
     }
     return NULL;
@@ -157,8 +169,9 @@ static void *list_node_clients(void *arg)
 
 static json_t *traffic_json(const struct mcomp_traffic *traffic)
 {
-    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "reads", output_json_number(traffic->reads), "read_bytes", output_json_number(traffic->read_bytes),
-                     "writes", output_json_number(traffic->writes), "written_bytes", output_json_number(traffic->written_bytes), "others",
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "reads", output_json_number(traffic->reads), "read_bytes",
+                     output_json_number(traffic->read_bytes), "writes", output_json_number(traffic->writes),
+                     "written_bytes", output_json_number(traffic->written_bytes), "others",
                      output_json_number(traffic->others));
 }
 
@@ -171,12 +184,14 @@ static json_t *text_json(const char *text)
 static json_t *row_json(const struct client_row *row)
 {
     const struct mcomp_client *client = row->client;
-    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o}", "node", json_integer(row->node), "connection",
-                     output_json_number(client->connection), "user", text_json(client->user), "address", text_json(client->address), "program",
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o}", "node",
+                     json_integer(row->node), "connection", output_json_number(client->connection), "user",
+                     text_json(client->user), "address", text_json(client->address), "program",
                      text_json(client->program), "library", text_json(client->library), "process_id",
-                     client->process_id ? output_json_number(client->process_id) : json_null(), "connected_ms", output_json_number(client->connected_ms),
-                     "requests", output_json_number(client->requests), "total", traffic_json(&client->total), "rate", traffic_json(&client->rate),
-                     "grpc", row->origin.is_grpc, "via", text_json(row->origin.via));
+                     client->process_id ? output_json_number(client->process_id) : json_null(), "connected_ms",
+                     output_json_number(client->connected_ms), "requests", output_json_number(client->requests),
+                     "total", traffic_json(&client->total), "rate", traffic_json(&client->rate), "grpc",
+                     row->origin.is_grpc, "via", text_json(row->origin.via));
 }
 
 static enum cli_exit print_json(const struct cli *cli, const struct client_row *rows, size_t count)
@@ -218,7 +233,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     const struct clients_settings *settings = opaque;
     struct clients_query *query;
     uint32_t count;
-    enum cli_exit code = query_nodes(cli, grid, settings->node, list_node_clients, (struct clients_query){0}, &query, &count);
+    enum cli_exit code =
+        query_nodes(cli, grid, settings->node, list_node_clients, (struct clients_query){0}, &query, &count);
     if (code != CLI_DONE)
         return code;
     enum cli_exit printed = print_clients(cli, query, count, settings->each);
@@ -232,7 +248,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 static void *close_node_clients(void *arg)
 {
     struct clients_query *query = arg;
-    query->status = mcomp_node_end_clients(query->grid, query->node, query->user, query->address, &query->ended, query->timeout_ms, &query->error);
+    query->status = mcomp_node_end_clients(query->grid, query->node, query->user, query->address, &query->ended,
+                                           query->timeout_ms, &query->error);
     return NULL;
 }
 
@@ -242,7 +259,8 @@ static bool is_address(const char *client_name)
     return strchr(client_name, ':') || inet_pton(AF_INET, client_name, &address) == 1;
 }
 
-/** Normalizes "ana", "user/ana" and "user ana" to "user ana". `user` must have space for `client` plus the prefix "user ". */
+/** Normalizes "ana", "user/ana" and "user ana" to "user ana". `user` must have space for `client` plus the prefix "user
+ *  ". */
 static void normalize_user(const char *client_name, char *user, size_t size)
 {
     snprintf(user, size, "%s%s", strpbrk(client_name, "/ ") ? "" : "user ", client_name);
@@ -251,16 +269,19 @@ static void normalize_user(const char *client_name, char *user, size_t size)
         *slash = ' ';
 }
 
-static enum cli_exit print_closed(const struct cli *cli, const struct clients_query *query, uint32_t count, const char *client_name)
+static enum cli_exit print_closed(const struct cli *cli, const struct clients_query *query, uint32_t count,
+                                  const char *client_name)
 {
     uint64_t ended = 0;
     json_t *document = json_array();
     for (uint32_t i = 0; i < count; i++) {
         ended += query[i].ended;
         if (query[i].status == MCOMP_OK)
-            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "ended", output_json_number(query[i].ended)));
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "ended",
+                                                      output_json_number(query[i].ended)));
         else
-            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "error", cli_error_json(&query[i].error)));
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "error",
+                                                      cli_error_json(&query[i].error)));
     }
     if (cli->json)
         return cli_json_done(cli, output_json(document));
@@ -287,7 +308,8 @@ static enum cli_exit run_end(const struct cli *cli, struct mcomp *grid, const vo
     if (code != CLI_DONE)
         return code;
     code = report_errors(cli, query, count);
-    enum cli_exit printed = code == CLI_DONE || cli->json ? print_closed(cli, query, count, settings->client) : CLI_DONE;
+    enum cli_exit printed =
+        code == CLI_DONE || cli->json ? print_closed(cli, query, count, settings->client) : CLI_DONE;
     free_queries(query, count);
     return code == CLI_DONE ? printed : code;
 }

@@ -71,7 +71,8 @@ void connected_users_print(const struct cli *cli, const struct connected_users *
         exposed += users->nodes[i] && users->nodes[i]->exposed;
     }
     if (exposed)
-        printf("no TLS: anyone who can connect to %s may read and change everything (mcomp cert --help)\n", exposed == 1 ? "the node" : "the nodes");
+        printf("no TLS: anyone who can connect to %s may read and change everything (mcomp cert --help)\n",
+               exposed == 1 ? "the node" : "the nodes");
     struct user_host *hosts = total ? calloc(total, sizeof *hosts) : NULL;
     if (!hosts)
         return;
@@ -90,11 +91,12 @@ void connected_users_add_json(json_t *object, const struct mcomp_security *secur
 {
     json_t *users = json_array();
     for (uint32_t i = 0; i < security->user_count; i++)
-        json_array_append_new(users, json_pack("{s:o, s:o}", "user", output_json_text(security->users[i].name), "address",
-                                               output_json_text(security->users[i].address)));
+        json_array_append_new(users, json_pack("{s:o, s:o}", "user", output_json_text(security->users[i].name),
+                                               "address", output_json_text(security->users[i].address)));
     json_object_set_new(object, "secure", json_boolean(security->secure));
     json_object_set_new(object, "exposed", json_boolean(security->exposed));
     json_object_set_new(object, "partial", json_boolean(security->partial));
-    json_object_set_new(object, "certificate_end_s", security->secure ? output_json_number(security->certificate_end_s) : json_null());
+    json_object_set_new(object, "certificate_end_s",
+                        security->secure ? output_json_number(security->certificate_end_s) : json_null());
     json_object_set_new(object, "users", users);
 }

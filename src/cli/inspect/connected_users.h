@@ -14,8 +14,8 @@ struct connected_users {
     uint32_t count;
 };
 
-/** Prints the connection count per user and host, and warns about nodes that are exposed without TLS. Prints nothing for a grid that has no
- *  TLS and only local users. */
+/** Prints the connection count per user and host, and warns about nodes that are exposed without TLS. Prints nothing
+ *  for a grid that has no TLS and only local users. */
 void connected_users_print(const struct cli *cli, const struct connected_users *users);
 
 /** Adds a node's security state and users to its JSON object. */

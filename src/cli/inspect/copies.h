@@ -11,7 +11,8 @@
 #define COPIES_TEXT_BYTES 32u
 
 /** Formats the copy count as "2/2", "1/2", "1/2, 43% filled" during a resync, or "-" if the node is not replicated. */
-const char *copies_format_count(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES]);
+const char *copies_format_count(const struct mcomp_copy_state *state, uint64_t segment_size,
+                                char text[COPIES_TEXT_BYTES]);
 
 /** Returns the resync progress in percent, as reported by the primary. */
 uint32_t copies_resync_percent(const struct mcomp_copy_state *primary, uint64_t segment_size);

@@ -95,11 +95,12 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
 
 static bool are_similar(const struct finding *a, const struct finding *b)
 {
-    return a->node != MCOMP_NO_NODE && b->node != MCOMP_NO_NODE && a->node != b->node && a->grade == b->grade && strcmp(a->check, b->check) == 0 &&
-           strcmp(a->pattern, b->pattern) == 0;
+    return a->node != MCOMP_NO_NODE && b->node != MCOMP_NO_NODE && a->node != b->node && a->grade == b->grade &&
+           strcmp(a->check, b->check) == 0 && strcmp(a->pattern, b->pattern) == 0;
 }
 
-/** Merges the later findings that are similar to `first` into it, and collects their nodes. Returns false, and merges none, if there are too few. */
+/** Merges the later findings that are similar to `first` into it, and collects their nodes. Returns false, and merges
+ *  none, if there are too few. */
 static bool merge_similar(const struct findings *findings, struct finding *first, struct node_set *others)
 {
     const struct finding *end = findings->items + findings->count;
@@ -118,14 +119,15 @@ static bool merge_similar(const struct findings *findings, struct finding *first
 /** Appends the finding to `list`, or prints it if `list` is NULL. */
 static void print_finding(const struct cli *cli, const struct finding *finding, const char *text, json_t *list)
 {
-    static const char *const names[] = {"ok", "hint", "BAD"}, *const colours[] = {COLOUR_GREEN, COLOUR_YELLOW, COLOUR_RED};
+    static const char *const names[] = {"ok", "hint", "BAD"}, *const colours[] = {COLOUR_GREEN, COLOUR_YELLOW,
+                                                                                  COLOUR_RED};
     enum grade grade = finding->grade;
     if (list)
-        json_array_append_new(list, json_pack("{s:s, s:s, s:o}", "state", grade == GRADE_BAD ? "bad" : names[grade], "check", finding->check, "text",
-                                              output_json_text(text)));
+        json_array_append_new(list, json_pack("{s:s, s:s, s:o}", "state", grade == GRADE_BAD ? "bad" : names[grade],
+                                              "check", finding->check, "text", output_json_text(text)));
     else
-        printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade], cli->out_colour ? COLOUR_OFF : "", finding->check,
-               OUTPUT_ESCAPED(text));
+        printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade],
+               cli->out_colour ? COLOUR_OFF : "", finding->check, OUTPUT_ESCAPED(text));
 }
 
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli)
@@ -139,7 +141,8 @@ enum cli_exit findings_print(struct findings *findings, const struct cli *cli)
         if (finding->is_merged)
             continue;
         bool merged = merge_similar(findings, finding, &others);
-        (void)snprintf(text, sizeof text, "%s%s%s", finding->text, merged ? "; likewise for " : "", merged ? node_set_format(&others, nodes) : "");
+        (void)snprintf(text, sizeof text, "%s%s%s", finding->text, merged ? "; likewise for " : "",
+                       merged ? node_set_format(&others, nodes) : "");
         print_finding(cli, finding, text, list);
         code = finding->grade == GRADE_BAD ? CLI_FAILED : code;
     }

@@ -23,14 +23,15 @@ struct findings {
     const struct config *config; /* Borrowed. */
     struct finding *items;       /* Owned. */
     size_t count, capacity;
-    bool out_of_memory;          /* A finding was dropped because allocation failed. */
+    bool out_of_memory; /* A finding was dropped because allocation failed. */
 };
 
-/** Adds a finding about one node, or about the whole grid if `node` is MCOMP_NO_NODE. `check` must outlive the findings. */
+/** Adds a finding about one node, or about the whole grid if `node` is MCOMP_NO_NODE. `check` must outlive the
+ *  findings. */
 void findings_add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *text);
 
-/** Prints the findings in the order in which they were added, and frees them. Three or more that differ only in node, address and numbers are printed
- *  as one. Returns CLI_FAILED if any is GRADE_BAD. */
+/** Prints the findings in the order in which they were added, and frees them. Three or more that differ only in node,
+ *  address and numbers are printed as one. Returns CLI_FAILED if any is GRADE_BAD. */
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli);
 
 #endif

@@ -16,16 +16,18 @@
 #define JOINING_NOW "it is joining now"
 #define JOIN_PREAMBLE " has not joined yet: " /* in a server's join_text, between the node and the reason */
 
-static const char *const mode_names[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full"};
+static const char *const mode_names[] = {
+    [CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full"};
 
 /* ---- reports ---- */
 
 static void copy_migration(struct node_growth *growth, const Mcomp__V1__MigrationStatus *migration)
 {
     growth->has_migration = true;
-    growth->mode = migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL         ? CONFIG_MIGRATION_FULL
-                   : migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE ? CONFIG_MIGRATION_COMPATIBLE
-                                                                                             : CONFIG_MIGRATION_OFF;
+    growth->mode = migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL ? CONFIG_MIGRATION_FULL
+                   : migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE
+                       ? CONFIG_MIGRATION_COMPATIBLE
+                       : CONFIG_MIGRATION_OFF;
     growth->target_node = migration->target_node;
     growth->copied_bytes = migration->copied_bytes;
     growth->total_bytes = migration->total_bytes;
@@ -40,7 +42,8 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
 {
     struct node_growth *growth = query->arg;
     const Mcomp__V1__StatusResult *status = response->node_status;
-    const char *preamble = strstr(status->join_text, JOIN_PREAMBLE), *reason = preamble ? preamble + strlen(JOIN_PREAMBLE) : status->join_text;
+    const char *preamble = strstr(status->join_text, JOIN_PREAMBLE),
+               *reason = preamble ? preamble + strlen(JOIN_PREAMBLE) : status->join_text;
     if (status->joining && !reason[0])
         reason = JOINING_NOW;
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
@@ -63,11 +66,14 @@ bool growth_format_migration(const struct node_growth *growth, uint32_t node, ch
     if (!growth->region[0])
         return false;
     bool is_later_part = region_parse_part_name(growth->region, name) > 0;
-    unsigned percent = growth->copied_bytes < growth->total_bytes ? (unsigned)(100.0 * (double)growth->copied_bytes / (double)growth->total_bytes) : 100;
+    unsigned percent = growth->copied_bytes < growth->total_bytes
+                           ? (unsigned)(100.0 * (double)growth->copied_bytes / (double)growth->total_bytes)
+                           : 100;
     if (growth->target_node != node)
         snprintf(target, sizeof target, "to node %" PRIu32, growth->target_node);
-    snprintf(text, GROWTH_TEXT_BYTES, "node %" PRIu32 " is migrating %s%s %s: %u %% of %s", node, is_later_part || growth->is_split ? "a part of " : "",
-             is_later_part ? name : growth->region, target, percent, units_format_bytes(growth->total_bytes, size));
+    snprintf(text, GROWTH_TEXT_BYTES, "node %" PRIu32 " is migrating %s%s %s: %u %% of %s", node,
+             is_later_part || growth->is_split ? "a part of " : "", is_later_part ? name : growth->region, target,
+             percent, units_format_bytes(growth->total_bytes, size));
     return true;
 }
 
@@ -75,8 +81,9 @@ static json_t *running_migration_json(const struct node_growth *growth)
 {
     if (!growth->region[0])
         return json_null();
-    return json_pack("{s:o, s:i, s:b, s:o, s:o}", "region", output_json_text(growth->region), "node", (int)growth->target_node, "split", growth->is_split,
-                     "copied_bytes", output_json_number(growth->copied_bytes), "total_bytes", output_json_number(growth->total_bytes));
+    return json_pack("{s:o, s:i, s:b, s:o, s:o}", "region", output_json_text(growth->region), "node",
+                     (int)growth->target_node, "split", growth->is_split, "copied_bytes",
+                     output_json_number(growth->copied_bytes), "total_bytes", output_json_number(growth->total_bytes));
 }
 
 void growth_add_json(json_t *object, const struct node_growth *growth)
@@ -86,9 +93,11 @@ void growth_add_json(json_t *object, const struct node_growth *growth)
     if (growth->node_count || growth->is_joining)
         json_object_set_new(object, "join_text", output_json_text(growth->join_text));
     if (growth->has_migration)
-        json_object_set_new(object, "migration", json_pack("{s:s, s:o, s:o, s:o, s:o}", "mode", mode_names[growth->mode], "running",
-                                                           running_migration_json(growth), "completed", output_json_number(growth->completed), "failed",
-                                                           output_json_number(growth->failed), "problem", output_json_text(growth->problem)));
+        json_object_set_new(
+            object, "migration",
+            json_pack("{s:s, s:o, s:o, s:o, s:o}", "mode", mode_names[growth->mode], "running",
+                      running_migration_json(growth), "completed", output_json_number(growth->completed), "failed",
+                      output_json_number(growth->failed), "problem", output_json_text(growth->problem)));
 }
 
 /* ---- nodes that have not joined ---- */
@@ -106,21 +115,23 @@ static void *query_pending(void *arg)
     struct pending_node *pending = query->pending;
     struct node_growth growth;
     struct mcomp_error error;
-    enum mcomp_status status = node_status_query(query->grid, pending->node, handle_status, &growth, query->timeout_ms, &error);
+    enum mcomp_status status =
+        node_status_query(query->grid, pending->node, handle_status, &growth, query->timeout_ms, &error);
     if (status == MCOMP_OK)
         snprintf(pending->reason, sizeof pending->reason, "%s", growth.is_joining ? growth.join_text : JOINING_NOW);
     else if (pending->reason[0])
         return NULL;
     else if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
-        snprintf(pending->reason, sizeof pending->reason, "its server does not respond: start 'mcompd --node %" PRIu32 "' at %s", pending->node,
+        snprintf(pending->reason, sizeof pending->reason,
+                 "its server does not respond: start 'mcompd --node %" PRIu32 "' at %s", pending->node,
                  pending->address);
     else
         text_show(pending->reason, sizeof pending->reason, error.text, strlen(error.text));
     return NULL;
 }
 
-struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count, const char *join_text, uint32_t timeout_ms,
-                                         uint32_t *found)
+struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
+                                         const char *join_text, uint32_t timeout_ms, uint32_t *found)
 {
     struct pending_query queries[GRID_NODES_MAX];
     uint32_t listed = config_listed_nodes(config) - count;
@@ -135,7 +146,8 @@ struct pending_node *growth_find_pending(struct mcomp *grid, const struct config
     for (uint32_t i = 0; i < listed; i++) {
         pending[i].node = count + i;
         pending[i].address = config->node[count + i].address.text;
-        queries[i] = (struct pending_query){grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS, &pending[i]};
+        queries[i] =
+            (struct pending_query){grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS, &pending[i]};
     }
     if (listed)
         run_parallel(query_pending, queries, sizeof *queries, listed);

@@ -21,8 +21,8 @@ struct node_growth {
     uint32_t target_node;
     uint64_t copied_bytes, total_bytes;
     bool is_split;
-    uint64_t completed, failed;        /* migrations since the server started */
-    char problem[GROWTH_TEXT_BYTES];   /* why the last part that needed space got none, or empty */
+    uint64_t completed, failed;      /* migrations since the server started */
+    char problem[GROWTH_TEXT_BYTES]; /* why the last part that needed space got none, or empty */
 };
 
 /** Asks a node for its report. Leaves *growth zero if that fails. */
@@ -31,7 +31,8 @@ void growth_query(struct mcomp *grid, uint32_t node, struct node_growth *growth,
 /** Describes the node's running migration. Returns false if there is none. */
 bool growth_format_migration(const struct node_growth *growth, uint32_t node, char text[GROWTH_TEXT_BYTES]);
 
-/** Adds the members "migration", "node_count" and "join_text" to a node's JSON object, as far as the node reported them. */
+/** Adds the members "migration", "node_count" and "join_text" to a node's JSON object, as far as the node reported
+ *  them. */
 void growth_add_json(json_t *object, const struct node_growth *growth);
 
 /** An added node that has not joined. */
@@ -41,9 +42,10 @@ struct pending_node {
     char reason[GROWTH_TEXT_BYTES];
 };
 
-/** Finds the nodes from `count` on that the configuration lists, or that try to join. `join_text` is the first nonempty one of the joined nodes, or "". Waits
- *  briefly for each node's server, which may not run yet. Returns an array of *found elements that the caller frees, or NULL. */
-struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count, const char *join_text, uint32_t timeout_ms,
-                                         uint32_t *found);
+/** Finds the nodes from `count` on that the configuration lists, or that try to join. `join_text` is the first nonempty
+ *  one of the joined nodes, or "". Waits briefly for each node's server, which may not run yet. Returns an array of
+ *  *found elements that the caller frees, or NULL. */
+struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
+                                         const char *join_text, uint32_t timeout_ms, uint32_t *found);
 
 #endif

@@ -19,7 +19,8 @@ enum config_migration growth_common_mode(const struct node_growth *nodes, uint32
     return mode;
 }
 
-static void check_pending(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count, uint32_t timeout_ms)
+static void check_pending(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes,
+                          uint32_t count, uint32_t timeout_ms)
 {
     char text[2 * GROWTH_TEXT_BYTES];
     const char *join_text = "";
@@ -65,7 +66,11 @@ static void add_legacy_client(struct legacy_clients *legacy, const Mcomp__V1__Co
     bool is_local = strncmp(client->address, "unix", 4) == 0;
     const char *host = is_local ? "a node's machine" : client->address;
     int host_bytes = port && !is_local ? (int)(port - host) : (int)strlen(host);
-    snprintf(raw, sizeof raw, "%.40s on %.*s", client->program[0] ? client->program : client->library[0] ? client->library : "a program", host_bytes, host);
+    snprintf(raw, sizeof raw, "%.40s on %.*s",
+             client->program[0]   ? client->program
+             : client->library[0] ? client->library
+                                  : "a program",
+             host_bytes, host);
     text_show(name, sizeof name, raw, strlen(raw));
     for (uint32_t i = 0; i < legacy->count; i++)
         if (strcmp(legacy->name[i], name) == 0)
@@ -95,11 +100,13 @@ static void find_legacy_clients(struct mcomp *grid, uint32_t node, struct legacy
     Mcomp__V1__ClientsQuery request = MCOMP__V1__CLIENTS_QUERY__INIT;
     struct mcomp_error ignored; /* other checks report a node that fails, or rights that are missing */
     legacy->after = 0;
-    while (call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_clients, legacy, timeout_ms, &ignored) == MCOMP_OK && legacy->has_more)
+    while (call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_clients, legacy, timeout_ms, &ignored) == MCOMP_OK &&
+           legacy->has_more)
         request.after = legacy->after;
 }
 
-static void check_legacy_clients(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count, uint32_t timeout_ms)
+static void check_legacy_clients(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes,
+                                 uint32_t count, uint32_t timeout_ms)
 {
     struct legacy_clients legacy = {0};
     char text[LEGACY_SHOWN * (LEGACY_NAME_BYTES + 2) + 200];
@@ -111,15 +118,19 @@ static void check_legacy_clients(struct findings *findings, struct mcomp *grid, 
     }
     if (legacy.count == 0)
         return;
-    char *end = stpcpy(text, is_full ? "upgrade these programs to mcomp 0.4, or they fail when a structure is split or moves to an added node: "
-                                     : "upgrade these programs to mcomp 0.4 before you set migration = \"full\": ");
+    char *end = stpcpy(
+        text,
+        is_full
+            ? "upgrade these programs to mcomp 0.4, or they fail when a structure is split or moves to an added node: "
+            : "upgrade these programs to mcomp 0.4 before you set migration = \"full\": ");
     for (uint32_t i = 0; i < legacy.count; i++)
         end = stpcpy(stpcpy(end, i ? ", " : ""), legacy.name[i]);
     (void)stpcpy(end, legacy.has_others ? ", and others" : "");
     findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "old clients", text);
 }
 
-void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count, uint32_t timeout_ms)
+void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
+                  uint32_t timeout_ms)
 {
     check_pending(findings, grid, nodes, count, timeout_ms);
     check_migrations(findings, nodes, count);

@@ -6,8 +6,10 @@
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth.h"
 
-/** Reports nodes that have not joined, running and refused migrations, and connected legacy clients. `nodes` has the reports of all `count` joined nodes. */
-void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count, uint32_t timeout_ms);
+/** Reports nodes that have not joined, running and refused migrations, and connected legacy clients. `nodes` has the
+ *  reports of all `count` joined nodes. */
+void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
+                  uint32_t timeout_ms);
 
 /** Returns the setting `migration` that all nodes allow. A server that is too old counts as "off". */
 enum config_migration growth_common_mode(const struct node_growth *nodes, uint32_t count);

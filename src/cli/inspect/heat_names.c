@@ -19,13 +19,15 @@ void heat_load_names(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
         heat->region_count = count;
         free(heat->regions);
         heat->regions = calloc(count + 1, sizeof *heat->regions);
-        if (!heat->regions || mcomp_region_list(grid, heat->regions, heat->region_count, &count, timeout_ms, &ignored) != MCOMP_OK)
-        count = heat->region_count = 0;
-        } while (count > heat->region_count);
+        if (!heat->regions ||
+            mcomp_region_list(grid, heat->regions, heat->region_count, &count, timeout_ms, &ignored) != MCOMP_OK)
+            count = heat->region_count = 0;
+    } while (count > heat->region_count);
     heat->region_count = count;
 }
 
-bool heat_region_cells(const struct heat *heat, const struct heat_part *part, const struct mcomp_region_info *region, struct heat_span *span)
+bool heat_region_cells(const struct heat *heat, const struct heat_part *part, const struct mcomp_region_info *region,
+                       struct heat_span *span)
 {
     uint64_t end = region->address + region->bytes, part_end = part->address + part->length;
     if (region->address >= part_end || end <= part->address)
@@ -48,7 +50,8 @@ static void put_text(char *line, size_t size, uint32_t column, const char *mark,
         snprintf(line + used, size - used, "%s%s", overlaps ? "," : mark, text);
 }
 
-/** If the last label overflows the line, moves it to the left of its bar, or truncates it if there is no space there. */
+/** If the last label overflows the line, moves it to the left of its bar, or truncates it if there is no space
+ *  there. */
 static void fit_last_label(char *line, uint32_t columns)
 {
     char *bar = strrchr(line, '|');
@@ -66,7 +69,8 @@ static void fit_last_label(char *line, uint32_t columns)
     }
 }
 
-bool heat_format_row_labels(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t size)
+bool heat_format_row_labels(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns,
+                            char *line, size_t size)
 {
     uint32_t end = UINT32_MAX; /* Column just past the previous region. */
     memset(line, 0, size);

@@ -9,12 +9,15 @@ const char *journal_state_text(const struct mcomp_journal *journal, bool is_asyn
                                         [MCOMP_JOURNAL_STATE_FIRST] = "first copy",
                                         [MCOMP_JOURNAL_STATE_WHOLE] = "always",
                                         [MCOMP_JOURNAL_STATE_FAILS] = "failed"};
-    return is_async && journal->state == MCOMP_JOURNAL_STATE_WHOLE ? journal->text[0] ? "late" : "1s" : texts[journal->state];
+    return is_async && journal->state == MCOMP_JOURNAL_STATE_WHOLE ? journal->text[0] ? "late" : "1s"
+                                                                   : texts[journal->state];
 }
 
 void journal_state_add_json(json_t *object, const struct mcomp_journal *journal)
 {
-    static const char *const names[] = {[MCOMP_JOURNAL_STATE_FIRST] = "first", [MCOMP_JOURNAL_STATE_WHOLE] = "whole", [MCOMP_JOURNAL_STATE_FAILS] = "fails"};
+    static const char *const names[] = {[MCOMP_JOURNAL_STATE_FIRST] = "first",
+                                        [MCOMP_JOURNAL_STATE_WHOLE] = "whole",
+                                        [MCOMP_JOURNAL_STATE_FAILS] = "fails"};
     if (journal->state == MCOMP_JOURNAL_STATE_NONE)
         return;
     json_object_set_new(object, "journal", json_string(names[journal->state]));

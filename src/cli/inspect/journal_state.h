@@ -9,7 +9,8 @@
 
 #include "mcomp_look.h"
 
-/** Returns "always", "1s", "late", "first copy", "failed", or "-" if there is no journal. Set `is_async` for journal = "1s". */
+/** Returns "always", "1s", "late", "first copy", "failed", or "-" if there is no journal. Set `is_async` for journal =
+ *  "1s". */
 const char *journal_state_text(const struct mcomp_journal *journal, bool is_async);
 
 /** Adds the journal state to a node's JSON object. Adds nothing if the node has no journal. */

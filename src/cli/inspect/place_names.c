@@ -28,8 +28,10 @@ static enum mcomp_status read_view(void *self, uint64_t address, void *bytes, si
 struct place_names *place_names_open(const struct byte_view *view)
 {
     struct place_names *names = malloc(sizeof *names);
-    const struct region_source source = {.grid_bytes = view->directory_end, .segment_bytes = view->segment_size,
-                                         .atomic_bytes = view->grid ? mcomp_max_message(view->grid) : UINT64_MAX, .read = read_view,
+    const struct region_source source = {.grid_bytes = view->directory_end,
+                                         .segment_bytes = view->segment_size,
+                                         .atomic_bytes = view->grid ? mcomp_max_message(view->grid) : UINT64_MAX,
+                                         .read = read_view,
                                          .self = (void *)(uintptr_t)view};
     struct err err;
     if (!names)
@@ -70,7 +72,11 @@ static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
         return;
     }
     (void)text_show(key, sizeof key, (const char *)entry->key, entry->key_bytes);
-    snprintf(search->text, search->size, ": %s %s", search->at >= entry->value.data ? "value of" : search->at >= entry->key ? "key" : "entry of", key);
+    snprintf(search->text, search->size, ": %s %s",
+             search->at >= entry->value.data ? "value of"
+             : search->at >= entry->key      ? "key"
+                                             : "entry of",
+             key);
 }
 
 static void match_event(struct address_search *search, const uint8_t *block)
@@ -91,13 +97,16 @@ static void match_event(struct address_search *search, const uint8_t *block)
 }
 
 /** Describes the entry, job or event at `offset` in a structure's region. Returns false if there is none. */
-static bool describe_structure_offset(struct place_names *names, const struct mcomp_region_info *region, uint64_t offset, char *text, size_t size)
+static bool describe_structure_offset(struct place_names *names, const struct mcomp_region_info *region,
+                                      uint64_t offset, char *text, size_t size)
 {
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct err err;
-    if (!region_is_structure_name(region->name) || region->bytes < sizeof header || byte_view_read(names->view, region->address, header, sizeof header, &err) ||
-        dict_parse_header(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
+    if (!region_is_structure_name(region->name) || region->bytes < sizeof header ||
+        byte_view_read(names->view, region->address, header, sizeof header, &err) ||
+        dict_parse_header(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first ||
+        (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
         return false;
     uint64_t at = (offset - dict.first) % DICT_BLOCK_BYTES;
     struct address_search search = {.at = names->block + at, .dict = &dict, .text = text, .size = size};
@@ -106,7 +115,8 @@ static bool describe_structure_offset(struct place_names *names, const struct mc
     if (dict.is_log)
         match_event(&search, names->block);
     else
-        (void)!dict_for_each(&dict, names->block, 0, match_entry, &search); /* Search even a damaged block, as far as it is readable. */
+        /* Search even a damaged block, as far as it is readable. */
+        (void)!dict_for_each(&dict, names->block, 0, match_entry, &search);
     return search.found;
 }
 

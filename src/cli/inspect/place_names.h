@@ -11,8 +11,8 @@ struct place_names;
 struct place_names *place_names_open(const struct byte_view *view);
 void place_names_close(struct place_names *names); /* Accepts NULL. */
 
-/** Describes an address, for example as "prices+0x40" or "dict/sessions: value of ana", or as "" if it is in no region. `names` may be
- *  NULL. Returns `text`. */
+/** Describes an address, for example as "prices+0x40" or "dict/sessions: value of ana", or as "" if it is in no region.
+ *  `names` may be NULL. Returns `text`. */
 #define PLACE_NAMES_BYTES 200u
 const char *place_names_describe(struct place_names *names, uint64_t address, char text[PLACE_NAMES_BYTES]);
 

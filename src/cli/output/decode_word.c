@@ -45,11 +45,14 @@ void decode_word(const uint8_t *bytes, size_t count, char lines[DECODE_LINES][DE
     double wide;
     memcpy(&single, &little32, sizeof single);
     memcpy(&wide, &little, sizeof wide);
-    snprintf(lines[0], DECODE_LINE_BYTES, "8 bit   %3u  %4d    16 bit  little %5u %6d   big %5u %6d", bytes[0], (int8_t)bytes[0], little16, (int16_t)little16,
-             big16, (int16_t)big16);
-    snprintf(lines[1], DECODE_LINE_BYTES, "32 bit  little %" PRIu32 "  %" PRId32 "   big %" PRIu32 "  %" PRId32, little32, (int32_t)little32, big32,
-             (int32_t)big32);
-    snprintf(lines[2], DECODE_LINE_BYTES, "64 bit  little %" PRIu64 "  %" PRId64 "  0x%" PRIx64, little, (int64_t)little, little);
-    snprintf(lines[3], DECODE_LINE_BYTES, "        big    %" PRIu64 "  %" PRId64 "   float %g   double %g", big, (int64_t)big, (double)single, wide);
-    snprintf(lines[4], DECODE_LINE_BYTES, "time    32 bit %s   64 bit %s", format_time(little32, time32), format_time(little, time64));
+    snprintf(lines[0], DECODE_LINE_BYTES, "8 bit   %3u  %4d    16 bit  little %5u %6d   big %5u %6d", bytes[0],
+             (int8_t)bytes[0], little16, (int16_t)little16, big16, (int16_t)big16);
+    snprintf(lines[1], DECODE_LINE_BYTES, "32 bit  little %" PRIu32 "  %" PRId32 "   big %" PRIu32 "  %" PRId32,
+             little32, (int32_t)little32, big32, (int32_t)big32);
+    snprintf(lines[2], DECODE_LINE_BYTES, "64 bit  little %" PRIu64 "  %" PRId64 "  0x%" PRIx64, little,
+             (int64_t)little, little);
+    snprintf(lines[3], DECODE_LINE_BYTES, "        big    %" PRIu64 "  %" PRId64 "   float %g   double %g", big,
+             (int64_t)big, (double)single, wide);
+    snprintf(lines[4], DECODE_LINE_BYTES, "time    32 bit %s   64 bit %s", format_time(little32, time32),
+             format_time(little, time64));
 }

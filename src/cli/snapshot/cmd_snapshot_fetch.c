@@ -27,9 +27,15 @@ struct fetch_settings {
 static const struct fetch_settings defaults = {.file = "."};
 
 static const struct arg_spec operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct fetch_settings, name), .words = FILE_FETCH_NEWEST,
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct fetch_settings, name),
+     .words = FILE_FETCH_NEWEST,
      .help = "a name that 'snapshot list' shows, 'newest', or a\ntime: @16:44:10, @-5min"},
-    {.name = "FILE", .optional = true, .kind = ARG_FILE, .offset = offsetof(struct fetch_settings, file),
+    {.name = "FILE",
+     .optional = true,
+     .kind = ARG_FILE,
+     .offset = offsetof(struct fetch_settings, file),
      .help = "the file to write, or a directory to write it into\n(default: this one), or - for standard output"},
 };
 
@@ -53,7 +59,8 @@ static enum mcomp_status copy_bytes(int from, int to, const char *name, struct i
 }
 
 /** Copies the fetched snapshot to `path`. Errors: those of copy_bytes() and of creating the file. */
-static enum mcomp_status write_copy(const struct snapshot_argument *argument, const char *path, uint64_t bytes, struct interrupt *interrupt, struct err *err)
+static enum mcomp_status write_copy(const struct snapshot_argument *argument, const char *path, uint64_t bytes,
+                                    struct interrupt *interrupt, struct err *err)
 {
     struct output_file file;
     enum mcomp_status status = output_file_open(&file, path, bytes, 0600, err);
@@ -68,12 +75,14 @@ static enum mcomp_status write_copy(const struct snapshot_argument *argument, co
     return status;
 }
 
-static enum cli_exit report_done(const struct cli *cli, const struct snapshot_argument *argument, const char *path, uint64_t bytes)
+static enum cli_exit report_done(const struct cli *cli, const struct snapshot_argument *argument, const char *path,
+                                 uint64_t bytes)
 {
     char size[UNITS_TEXT_BYTES];
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o}", "name", output_json_text(argument->name), "file", output_json_text(path), "bytes",
-                                                        output_json_number(bytes))));
+        return cli_json_done(cli,
+                             output_json(json_pack("{s:o, s:o, s:o}", "name", output_json_text(argument->name), "file",
+                                                   output_json_text(path), "bytes", output_json_number(bytes))));
     if (cli->out_terminal && strcmp(path, "-") != 0)
         printf("%s with %s fetched to %s\n", OUTPUT_ESCAPED(argument->name), units_format_bytes(bytes, size), path);
     return CLI_DONE;
@@ -82,7 +91,8 @@ static enum cli_exit report_done(const struct cli *cli, const struct snapshot_ar
 static enum cli_exit save_snapshot(const struct cli *cli, const struct snapshot_argument *argument, const char *file)
 {
     if (cli->out_terminal && strcmp(file, "-") == 0)
-        return cli_quit(cli, CLI_USAGE, "standard output is a terminal, and a snapshot is binary: name a file, or use a pipe");
+        return cli_quit(cli, CLI_USAGE,
+                        "standard output is a terminal, and a snapshot is binary: name a file, or use a pipe");
     char path[PATH_MAX];
     struct stat st;
     struct interrupt interrupt;

@@ -19,9 +19,10 @@
 #include "snapclient/download.h"
 
 #define TIMEOUT_MS 10000u
-#define TIME_RETRIES 2u /* Retries of a point in time after a lost connection, or a rebuild that has reached another moment. */
+/* Retries of a point in time after a lost connection, or a rebuild that has reached another moment. */
+#define TIME_RETRIES 2u
 #define MARK_INTERVAL_NS UINT64_C(1000000000) /* Journal marks are at least this far apart. */
-#define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. */
+#define STALE_NS UINT64_C(3000000000)         /* Warn if the data is this much older than requested. */
 
 typedef Mcomp__Snapshot__V1__PullResult PullResult;
 
@@ -29,7 +30,8 @@ struct fetcher {
     const struct cli *cli;
     const struct config *config;
     struct download download;
-    struct node_query *other;  /* Per node with two snapshot processes: the one that is not in download.node. Used only for a point in time. */
+    /* Per node with two snapshot processes: the one that is not in download.node. Used only for a point in time. */
+    struct node_query *other;
     bool is_other_down[GRID_NODES_MAX];
     struct fetched_file *file; /* The result. Its ranges select what to fetch. */
 };
@@ -86,33 +88,40 @@ static enum mcomp_status create_temp_directory(const char *name, struct err *err
     memcpy(temporary.file, temporary.directory, (size_t)bytes);
     snprintf(temporary.file + bytes, sizeof temporary.file - (size_t)bytes, "/%s", name);
     memcpy(temporary.partial, temporary.directory, (size_t)bytes);
-    snprintf(temporary.partial + bytes, sizeof temporary.partial - (size_t)bytes, "/%s" SNAPSHOT_TEMPORARY_SUFFIX, name);
+    snprintf(temporary.partial + bytes, sizeof temporary.partial - (size_t)bytes, "/%s" SNAPSHOT_TEMPORARY_SUFFIX,
+             name);
     return MCOMP_OK;
 }
 
 /* ---- points in time ---- */
 
-#define NO_SNAPSHOT "this is not a snapshot of the grid" /* Error message with which snapshot processes up to version 0.2 reject a point in time. */
+/* Error message with which snapshot processes up to version 0.2 reject a point in time. */
+#define NO_SNAPSHOT "this is not a snapshot of the grid"
 
 /** Sets *err to the reason why a node cannot provide point-in-time data. */
 static enum mcomp_status set_time_error(const struct node_query *node, uint32_t number, struct err *err)
 {
     if (node->response || node->err.code == MCOMP_UNIMPLEMENTED || strstr(node->err.text, NO_SNAPSHOT))
         return err_set(err, MCOMP_UNIMPLEMENTED,
-                       "the snapshot process of node %" PRIu32 " runs an earlier version, which does not show the past: upgrade it", number);
+                       "the snapshot process of node %" PRIu32
+                       " runs an earlier version, which does not show the past: upgrade it",
+                       number);
     *err = node->err;
     return err->code;
 }
 
-/** Polls the selected snapshot processes until each has rebuilt the point-in-time data from its journal, or has failed. Clears `selected`. */
-static void poll_rebuilds(struct fetcher *fetcher, struct node_query *queries, bool selected[GRID_NODES_MAX], struct progress *progress)
+/** Polls the selected snapshot processes until each has rebuilt the point-in-time data from its journal, or has failed.
+ *  Clears `selected`. */
+static void poll_rebuilds(struct fetcher *fetcher, struct node_query *queries, bool selected[GRID_NODES_MAX],
+                          struct progress *progress)
 {
     for (bool is_pending = true; is_pending;) {
         const exchange_request *requests[GRID_NODES_MAX] = {0};
         uint64_t done = 0;
         for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
             requests[i] = selected[i] ? download_prepare_request(&fetcher->download, i, true) : NULL;
-        query_each_node(queries, fetcher->config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, fetcher->download.timeout_ns);
+        query_each_node(queries, fetcher->config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL,
+                        fetcher->download.timeout_ns);
         is_pending = false;
         for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
             const PullResult *result = requests[i] && queries[i].response ? queries[i].response->pull : NULL;
@@ -132,16 +141,18 @@ static uint64_t rebuilt_time(const struct node_query *query)
     return query->response && query->response->pull->header ? query->response->pull->header->cut_utc_ns : 0;
 }
 
-/** With two copies, a journal has marks only for the periods in which its process served. So for each node whose data is older than it need be, asks the
- *  other snapshot process, and continues with the one that has the later mark. */
+/** With two copies, a journal has marks only for the periods in which its process served. So for each node whose data
+ *  is older than it need be, asks the other snapshot process, and continues with the one that has the later mark. */
 static void try_other_processes(struct fetcher *fetcher, struct progress *progress)
 {
     bool asked[GRID_NODES_MAX] = {0}, selected[GRID_NODES_MAX];
     uint64_t time_ns = 0;
     (void)snapshot_is_time(fetcher->download.name, &time_ns);
     for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
-        asked[i] = fetcher->download.pull[i].ranges.count && rebuilt_time(&fetcher->download.node[i]) + MARK_INTERVAL_NS <= time_ns &&
-                   !fetcher->is_other_down[i] && node_query_pin_other(&fetcher->download.node[i], &fetcher->other[i], &fetcher->config->node[i]);
+        asked[i] = fetcher->download.pull[i].ranges.count &&
+                   rebuilt_time(&fetcher->download.node[i]) + MARK_INTERVAL_NS <= time_ns &&
+                   !fetcher->is_other_down[i] &&
+                   node_query_pin_other(&fetcher->download.node[i], &fetcher->other[i], &fetcher->config->node[i]);
     memcpy(selected, asked, sizeof selected);
     poll_rebuilds(fetcher, fetcher->other, selected, progress);
     for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
@@ -149,9 +160,11 @@ static void try_other_processes(struct fetcher *fetcher, struct progress *progre
         if (rebuilt_time(&other) > rebuilt_time(&fetcher->download.node[i])) {
             fetcher->other[i] = fetcher->download.node[i];
             fetcher->download.node[i] = other;
-        } else if (asked[i] && !other.response && (other.err.code == MCOMP_UNAVAILABLE || other.err.code == MCOMP_DEADLINE_EXCEEDED)) {
+        } else if (asked[i] && !other.response &&
+                   (other.err.code == MCOMP_UNAVAILABLE || other.err.code == MCOMP_DEADLINE_EXCEEDED)) {
             fetcher->is_other_down[i] = true;
-            cli_message(fetcher->cli, "warning: a journal that may have a closer moment cannot be read: %s", other.err.text);
+            cli_message(fetcher->cli, "warning: a journal that may have a closer moment cannot be read: %s",
+                        other.err.text);
         }
     }
     node_query_reset(fetcher->other, config_node_count(fetcher->config));
@@ -170,7 +183,8 @@ static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progre
     return MCOMP_OK;
 }
 
-/** Makes the required nodes agree on a point in time: the latest one, up to the time in fetcher->download.name, that all their journals contain. */
+/** Makes the required nodes agree on a point in time: the latest one, up to the time in fetcher->download.name, that
+ *  all their journals contain. */
 static enum mcomp_status agree_on_time(struct fetcher *fetcher, struct err *err)
 {
     struct progress progress;
@@ -199,15 +213,16 @@ static void read_grid_clock(struct fetcher *fetcher, uint64_t *now_ns)
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
     uint64_t timeout_ns = download_probe_timeout_ns(&fetcher->download);
-    query_all_nodes(fetcher->download.node, fetcher->config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
+    query_all_nodes(fetcher->download.node, fetcher->config, NULL, &request,
+                    MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
     for (uint32_t i = config_node_count(fetcher->config); i-- > 0;)
         if (fetcher->download.node[i].response && fetcher->download.node[i].response->round_status->clock_utc_ns)
             *now_ns = fetcher->download.node[i].response->round_status->clock_utc_ns;
     node_query_reset(fetcher->download.node, config_node_count(fetcher->config));
 }
 
-/** Parses a time. Journals use the nodes' clocks, so those clocks define "now" and the future. On failure, *time_ns is 0 unless the time is
- *  valid but in the future. */
+/** Parses a time. Journals use the nodes' clocks, so those clocks define "now" and the future. On failure, *time_ns is
+ *  0 unless the time is valid but in the future. */
 static enum mcomp_status parse_time(struct fetcher *fetcher, const char *text, uint64_t *time_ns, struct err *err)
 {
     uint64_t now_ns = clock_utc_ns();
@@ -226,9 +241,11 @@ static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t
 {
     char shown[SNAPSHOT_TIME_BYTES], gap[UNITS_TEXT_BYTES];
     if (requested_ns > shown_ns && requested_ns - shown_ns > STALE_NS)
-        cli_message(cli, "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
-                    "as when a node or snapshot process is down or a restore runs", snapshot_format_time(shown_ns, shown),
-                    units_format_duration(requested_ns - shown_ns, gap));
+        cli_message(
+            cli,
+            "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
+            "as when a node or snapshot process is down or a restore runs",
+            snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
 }
 
 /* ---- downloading ---- */
@@ -240,9 +257,11 @@ static enum mcomp_status pull_segments(struct fetcher *fetcher, struct progress 
     for (uint32_t i = 0; i < config_node_count(fetcher->config) && status == MCOMP_OK; i++) {
         uint64_t end = fetcher->config->segment_size * (i + 1);
         fetcher->download.address = fetcher->config->segment_size * i;
-        for (bool complete = false; !complete && status == MCOMP_OK && download_skip_to_range(&fetcher->download, end);) {
+        for (bool complete = false;
+             !complete && status == MCOMP_OK && download_skip_to_range(&fetcher->download, end);) {
             status = download_from_node(&fetcher->download, i, &complete, err);
-            progress_update(progress, snapshot_writer_pages(fetcher->download.writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
+            progress_update(progress, snapshot_writer_pages(fetcher->download.writer) * SNAPSHOT_PAGE_BYTES,
+                            clock_mono_ns());
         }
     }
     return status;
@@ -252,10 +271,12 @@ static enum mcomp_status pull_snapshot(struct fetcher *fetcher, struct progress 
 {
     enum mcomp_status status = MCOMP_OK;
     fetcher->download.address = fetcher->download.source = 0;
-    for (bool complete = false; !complete && status == MCOMP_OK && download_skip_to_range(&fetcher->download, UINT64_MAX);) {
+    for (bool complete = false;
+         !complete && status == MCOMP_OK && download_skip_to_range(&fetcher->download, UINT64_MAX);) {
         status = download_from_any_copy(&fetcher->download, &complete, err);
         if (status == MCOMP_OK)
-            progress_update(progress, snapshot_writer_pages(fetcher->download.writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
+            progress_update(progress, snapshot_writer_pages(fetcher->download.writer) * SNAPSHOT_PAGE_BYTES,
+                            clock_mono_ns());
     }
     return status;
 }
@@ -279,14 +300,17 @@ static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
     for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
         pages += download_node_header(download, i) ? download_node_header(download, i)->pages_stored : 0;
     pages = download->is_time ? pages : header.pages_stored;
-    enum mcomp_status status = snapshot_writer_open(&download->writer, temporary.directory, fetcher->file->name, header.segment_size, header.nodes, err);
+    enum mcomp_status status = snapshot_writer_open(&download->writer, temporary.directory, fetcher->file->name,
+                                                    header.segment_size, header.nodes, err);
     if (status != MCOMP_OK)
         return status;
-    progress_begin(&progress, "fetch", estimate_bytes(&fetcher->file->ranges, pages), fetcher->cli->err_terminal, clock_mono_ns());
+    progress_begin(&progress, "fetch", estimate_bytes(&fetcher->file->ranges, pages), fetcher->cli->err_terminal,
+                   clock_mono_ns());
     status = (download->is_time ? pull_segments : pull_snapshot)(fetcher, &progress, err);
     progress_end(&progress);
     if (status == MCOMP_OK && download_is_whole_grid(download) && snapshot_writer_pages(download->writer) != pages)
-        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(download->writer), pages);
+        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64,
+                         snapshot_writer_pages(download->writer), pages);
     if (status == MCOMP_OK)
         status = snapshot_writer_commit(download->writer, &header, &bytes, err);
     if (status != MCOMP_OK)
@@ -294,7 +318,8 @@ static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
     return status;
 }
 
-/** Fetches the ranges in fetcher->file. If `part` is not NULL and turns out to need more addresses, adds them and leaves the file's fd at -1. */
+/** Fetches the ranges in fetcher->file. If `part` is not NULL and turns out to need more addresses, adds them and
+ *  leaves the file's fd at -1. */
 static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snapshot_part *part, struct err *err)
 {
     struct fetched_file *file = fetcher->file;
@@ -316,16 +341,19 @@ static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snap
     return status == MCOMP_OK ? status : err_wrap(err, status, "cannot fetch %s", file->name);
 }
 
-static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, const struct snapshot_part *part, struct err *err)
+static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, const struct snapshot_part *part,
+                                    struct err *err)
 {
     uint64_t requested_ns, shown_ns = 0;
     struct err refusal;
     /* Query the nodes even for a future time, which a journal can contain if the clock was set back. */
     bool is_refused = parse_time(fetcher, text, &requested_ns, &refusal) != MCOMP_OK;
-    enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
+    enum mcomp_status status =
+        is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
     snapshot_name_time(fetcher->download.name, requested_ns);
     if (part)
-        snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), config_grid_bytes(fetcher->config), &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), config_grid_bytes(fetcher->config),
+                                     &fetcher->file->ranges);
     for (uint32_t retries = 0; status == MCOMP_OK && fetcher->file->fd < 0;) {
         status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
@@ -334,7 +362,8 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
         shown_ns = download_first_header(&fetcher->download)->cut_utc_ns;
         snapshot_name(fetcher->file->name, fetcher->config->grid, 0, shown_ns);
         status = fetch_ranges(fetcher, part, err);
-        if (status == MCOMP_UNAVAILABLE && !fetcher->download.failed && retries++ < TIME_RETRIES) { /* a node may have changed process, or moment */
+        /* a node may have changed process, or moment */
+        if (status == MCOMP_UNAVAILABLE && !fetcher->download.failed && retries++ < TIME_RETRIES) {
             node_query_close(fetcher->download.node, config_node_count(fetcher->config));
             node_query_close(fetcher->other, config_node_count(fetcher->config));
             status = MCOMP_OK;
@@ -349,16 +378,20 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
     return status;
 }
 
-static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *name, const struct snapshot_part *part, struct err *err)
+static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *name, const struct snapshot_part *part,
+                                        struct err *err)
 {
     snprintf(fetcher->download.name, sizeof fetcher->download.name, "%s", name);
-    enum mcomp_status status = strcmp(name, FILE_FETCH_NEWEST) == 0 ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
+    enum mcomp_status status =
+        strcmp(name, FILE_FETCH_NEWEST) == 0 ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
     if (status == MCOMP_OK)
         status = download_find_copies(&fetcher->download, err);
     memcpy(fetcher->file->name, fetcher->download.name, sizeof fetcher->download.name);
-    const Mcomp__Snapshot__V1__Header *header = status == MCOMP_OK && part ? download_first_header(&fetcher->download) : NULL;
+    const Mcomp__Snapshot__V1__Header *header =
+        status == MCOMP_OK && part ? download_first_header(&fetcher->download) : NULL;
     if (header)
-        snapshot_part_initial_ranges(part, header->segment_size * header->nodes, header->segment_size * snapshot_initial_nodes(header), &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, header->segment_size * header->nodes,
+                                     header->segment_size * snapshot_initial_nodes(header), &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0)
         status = fetch_ranges(fetcher, part, err);
     return status;
@@ -369,12 +402,16 @@ static void print_warning(const void *cli, const char *text)
     cli_message(cli, "%s", text);
 }
 
-enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name, const struct snapshot_part *part,
-                             struct fetched_file *file, struct err *err)
+enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name,
+                             const struct snapshot_part *part, struct fetched_file *file, struct err *err)
 {
     struct fetcher fetcher = {.cli = cli, .config = config, .file = file};
-    fetcher.download = (struct download){.config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .ranges = &file->ranges,
-                                         .warn = print_warning, .arg = cli, .is_time = name[0] == '@'};
+    fetcher.download = (struct download){.config = config,
+                                         .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u,
+                                         .ranges = &file->ranges,
+                                         .warn = print_warning,
+                                         .arg = cli,
+                                         .is_time = name[0] == '@'};
     *file = (struct fetched_file){.fd = -1};
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
     fetcher.other = calloc(config_node_count(config), sizeof *fetcher.other);
@@ -382,7 +419,8 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status status = download_open(&fetcher.download, err);
     if (status == MCOMP_OK)
-        status = fetcher.download.is_time ? fetch_time(&fetcher, name + 1, part, err) : fetch_snapshot(&fetcher, name, part, err);
+        status = fetcher.download.is_time ? fetch_time(&fetcher, name + 1, part, err)
+                                          : fetch_snapshot(&fetcher, name, part, err);
     download_close(&fetcher.download);
     node_query_close(fetcher.other, config_node_count(config));
     free(fetcher.other);

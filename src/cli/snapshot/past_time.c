@@ -14,7 +14,8 @@
 #define DAY_S 86400
 #define DIGITS "0123456789"
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-#define FORMS "write @-5min, @-1d, @now, @9:05, @2026-12-21T16:44:10 or, with a zone, @2026-12-21T16:44:10Z or @2026-12-21T16:44:10+01:00"
+#define FORMS \
+    "write @-5min, @-1d, @now, @9:05, @2026-12-21T16:44:10 or, with a zone, @2026-12-21T16:44:10Z or @2026-12-21T16:44:10+01:00"
 
 /** A parsed date and time of day. */
 struct civil_time {
@@ -72,7 +73,8 @@ static uint64_t consume_fraction(const char **at)
     return billionths;
 }
 
-/** Consumes blanks and one of the space-separated `words`, ignoring case. Returns the word's 1-based position, or 0 if none matches. */
+/** Consumes blanks and one of the space-separated `words`, ignoring case. Returns the word's 1-based position, or 0 if
+ *  none matches. */
 static int consume_word(const char **at, const char *words)
 {
     const char *word = *at;
@@ -114,7 +116,8 @@ static uint64_t consume_unit(const char **at)
         {"w week weeks", 7 * NS_PER_S * DAY_S},
     };
     skip_blanks(at);
-    if (**at == 'M' && strspn(*at, LETTERS) == 1) /* Reject a lone "M": it is ambiguous, because other tools use it for months. */
+    /* Reject a lone "M": it is ambiguous, because other tools use it for months. */
+    if (**at == 'M' && strspn(*at, LETTERS) == 1)
         return 0;
     for (size_t i = 0; i < sizeof units / sizeof *units; i++)
         if (consume_word(at, units[i].names))
@@ -133,7 +136,8 @@ static bool consume_duration(const char **at, uint64_t *ns)
         if (unit == 0 || unit >= previous)
             return false;
         uint64_t fraction_ns = unit < NS_PER_S ? fraction * unit / NS_PER_S : fraction * (unit / NS_PER_S);
-        if (__builtin_mul_overflow(count, unit, &part) || __builtin_add_overflow(part, fraction_ns, &part) || __builtin_add_overflow(*ns, part, ns))
+        if (__builtin_mul_overflow(count, unit, &part) || __builtin_add_overflow(part, fraction_ns, &part) ||
+            __builtin_add_overflow(*ns, part, ns))
             *ns = UINT64_MAX;
         previous = unit;
     }
@@ -161,14 +165,20 @@ bool past_time_is_relative(const char *text)
 static bool parse_epoch(const char *at, uint64_t *utc_ns)
 {
     size_t digits = strspn(at, DIGITS);
-    uint64_t unit = digits == 9 || digits == 10 ? NS_PER_S : digits == 13 ? 1000000 : digits == 16 ? 1000 : digits == 19 ? 1 : 0, count;
+    uint64_t unit = digits == 9 || digits == 10 ? NS_PER_S
+                    : digits == 13              ? 1000000
+                    : digits == 16              ? 1000
+                    : digits == 19              ? 1
+                                                : 0,
+             count;
     if (unit == 0 || !consume_number(&at, &count))
         return false;
     *utc_ns = count * unit + consume_fraction(&at) * unit / NS_PER_S;
     return is_end(at);
 }
 
-/** Consumes "Z", "UTC", "+01:00", "+0100", "+01" or an abbreviation, if present. Returns false for a malformed offset. */
+/** Consumes "Z", "UTC", "+01:00", "+0100", "+01" or an abbreviation, if present. Returns false for a malformed
+ *  offset. */
 static bool consume_zone(const char **at, struct civil_time *time)
 {
     int hours, minutes = 0;
@@ -229,7 +239,8 @@ static bool consume_iso(const char **at, struct civil_time *time)
     if (!consume_digits(at, 4, 4, &tm->tm_year))
         return false;
     bool has_dashes = consume_char(at, '-');
-    if (!consume_digits(at, 2, 2, &tm->tm_mon) || consume_char(at, '-') != has_dashes || !consume_digits(at, 2, 2, &tm->tm_mday))
+    if (!consume_digits(at, 2, 2, &tm->tm_mon) || consume_char(at, '-') != has_dashes ||
+        !consume_digits(at, 2, 2, &tm->tm_mday))
         return false;
     if (consume_char(at, 'T') || consume_char(at, 't'))
         return (*at)[strspn(*at, DIGITS)] == ':' ? consume_clock(at, time) : consume_compact_clock(at, time);
@@ -260,7 +271,9 @@ static bool parse_civil(const char *at, struct civil_time *time)
     skip_blanks(&at);
     size_t digits = strspn(at, DIGITS);
     *time = (struct civil_time){.has_date = has_weekday || at[digits] != ':'};
-    bool ok = !time->has_date ? consume_clock(&at, time) : digits >= 4 ? consume_iso(&at, time) : consume_named_month(&at, time);
+    bool ok = !time->has_date ? consume_clock(&at, time)
+              : digits >= 4   ? consume_iso(&at, time)
+                              : consume_named_month(&at, time);
     if (time->has_date) {
         ok = ok && tm->tm_year >= 1970 && tm->tm_mon >= 1 && tm->tm_mon <= 12;
         tm->tm_year -= 1900;
@@ -277,8 +290,8 @@ static long local_offset_s(time_t seconds)
     return localtime_r(&seconds, &tm) ? tm.tm_gmtoff : 0;
 }
 
-/** Finds the instants at which the wall clock in the time's zone reads `wall`, which is encoded as if it were UTC. Returns their number: 0
- *  if daylight saving skips the time, 2 if it repeats it. The earlier instant comes first. */
+/** Finds the instants at which the wall clock in the time's zone reads `wall`, which is encoded as if it were UTC.
+ *  Returns their number: 0 if daylight saving skips the time, 2 if it repeats it. The earlier instant comes first. */
 static size_t find_instants(const struct civil_time *time, time_t wall, time_t instants[2])
 {
     size_t count = 0;
@@ -305,12 +318,15 @@ static uint64_t instant_ns(const struct civil_time *time, time_t instant)
 
 static const char *format_offset(long offset_s, char text[16])
 {
-    snprintf(text, 16, "%c%02d:%02d", offset_s < 0 ? '-' : '+', (int)(labs(offset_s) / 3600 % 24), (int)(labs(offset_s) / 60 % 60));
+    snprintf(text, 16, "%c%02d:%02d", offset_s < 0 ? '-' : '+', (int)(labs(offset_s) / 3600 % 24),
+             (int)(labs(offset_s) / 60 % 60));
     return text;
 }
 
-/** Converts the wall-clock time `wall` to UTC (see find_instants()). A repeated time is ambiguous only once both instants have passed. */
-static enum mcomp_status resolve_wall_time(const struct civil_time *time, time_t wall, uint64_t now_ns, uint64_t *utc_ns, struct err *err)
+/** Converts the wall-clock time `wall` to UTC (see find_instants()). A repeated time is ambiguous only once both
+ *  instants have passed. */
+static enum mcomp_status resolve_wall_time(const struct civil_time *time, time_t wall, uint64_t now_ns,
+                                           uint64_t *utc_ns, struct err *err)
 {
     char first[16], second[16];
     time_t instants[2];
@@ -320,14 +336,18 @@ static enum mcomp_status resolve_wall_time(const struct civil_time *time, time_t
         return MCOMP_OK;
     if (count == 0 && time->zone_name[0]) {
         *utc_ns = 0;
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the local zone at that time: write an offset such as +01:00", time->zone_name);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is not the local zone at that time: write an offset such as +01:00", time->zone_name);
     }
     if (*utc_ns > now_ns)
         return MCOMP_OK;
     if (count == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "local clocks never showed this time on that day, because they were set forward: add an offset, or Z");
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "local clocks never showed this time on that day, because they were set forward: add an offset, or Z");
     if (count == 2 && instant_ns(time, instants[1]) <= now_ns)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "local clocks showed this time twice on that day: add %s for the first, or %s for the second",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "local clocks showed this time twice on that day: add %s for the first, or %s for the second",
                        format_offset(wall - instants[0], first), format_offset(wall - instants[1], second));
     return MCOMP_OK;
 }
@@ -341,7 +361,8 @@ static enum mcomp_status resolve(const struct civil_time *time, uint64_t now_ns,
             return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no such date");
         return resolve_wall_time(time, wall, now_ns, utc_ns, err);
     }
-    time_t now = (time_t)(now_ns / NS_PER_S), wall_now = now + (time->has_offset ? time->offset_s : local_offset_s(now));
+    time_t now = (time_t)(now_ns / NS_PER_S),
+           wall_now = now + (time->has_offset ? time->offset_s : local_offset_s(now));
     time_t today = wall_now - wall_now % DAY_S + tm.tm_hour * 3600L + tm.tm_min * 60L + tm.tm_sec;
     enum mcomp_status code = resolve_wall_time(time, today, now_ns, utc_ns, err);
     return code == MCOMP_OK && *utc_ns > now_ns ? resolve_wall_time(time, today - DAY_S, now_ns, utc_ns, err) : code;
@@ -356,7 +377,8 @@ static enum mcomp_status parse(const char *text, uint64_t now_ns, uint64_t *utc_
         return MCOMP_OK;
     }
     if (text[0] == '-')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "not a valid duration: write a number and a unit, as in @-30s or @-1d12h (ms s min h d w)");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "not a valid duration: write a number and a unit, as in @-30s or @-1d12h (ms s min h d w)");
     if (parse_epoch(text, utc_ns))
         return MCOMP_OK;
     if (!parse_civil(text, &time))

@@ -44,22 +44,23 @@ struct dict_restore {
     const struct cli *cli;
     const struct restore_part *part;
     const char *name, *region_name;
-    struct old_region *old_regions;          /* Owned. */
+    struct old_region *old_regions; /* Owned. */
     uint32_t old_count;
     const struct old_region *current_region; /* The region being read. */
     struct live_region live;                 /* First region of the live dictionary with this name. */
-    bool was_dropped;                        /* Dropped since the snapshot. A client may have created another with the same name. */
-    struct mcomp_dict *dict;                 /* The live dictionary with this name, or NULL. */
-    struct mcomp_dict *staging;              /* The replacement that is about to take over the name, or NULL. */
+    bool was_dropped;           /* Dropped since the snapshot. A client may have created another with the same name. */
+    struct mcomp_dict *dict;    /* The live dictionary with this name, or NULL. */
+    struct mcomp_dict *staging; /* The replacement that is about to take over the name, or NULL. */
     struct entry_sender *sender;
-    struct fingerprint_list old_entries, live_entries; /* Snapshot and live entries. `old_entries` excludes rate limiters. */
-    uint64_t stores, removes;                          /* Number of updates needed. */
-    uint64_t old_limits, live_limits;                  /* Number of rate limiter entries. */
-    uint64_t discarded;                                /* Newer entries that were dropped along with their dictionary. */
-    struct mcomp_error limit_error;                    /* First error from restoring a rate limiter. Its status is 0 if there was none. */
-    uint64_t number;                                   /* Sequence number of the last update sent. */
-    struct arena arena;                                /* Holds the current entry's value if it is a long value. */
-    struct err err;                                    /* Set if a value in the snapshot cannot be read. */
+    /* Snapshot and live entries. `old_entries` excludes rate limiters. */
+    struct fingerprint_list old_entries, live_entries;
+    uint64_t stores, removes;         /* Number of updates needed. */
+    uint64_t old_limits, live_limits; /* Number of rate limiter entries. */
+    uint64_t discarded;               /* Newer entries that were dropped along with their dictionary. */
+    struct mcomp_error limit_error; /* First error from restoring a rate limiter. Its status is 0 if there was none. */
+    uint64_t number;                /* Sequence number of the last update sent. */
+    struct arena arena;             /* Holds the current entry's value if it is a long value. */
+    struct err err;                 /* Set if a value in the snapshot cannot be read. */
 };
 
 /* ---- fingerprint lists ---- */
@@ -99,48 +100,60 @@ static const struct fingerprint *find_fingerprint(const struct fingerprint_list 
 static uint64_t value_hash(const struct dict_restore *restore, const struct mcomp_value *value, bool expires)
 {
     uint64_t kind = (uint64_t)value->type << 1 | expires;
-    const void *data = value->type == MCOMP_VALUE_INTEGER ? (const void *)&value->integer : value->type == MCOMP_VALUE_REAL ? &value->real : value->data;
+    const void *data = value->type == MCOMP_VALUE_INTEGER ? (const void *)&value->integer
+                       : value->type == MCOMP_VALUE_REAL  ? &value->real
+                                                          : value->data;
     bool is_number = value->type == MCOMP_VALUE_INTEGER || value->type == MCOMP_VALUE_REAL;
     return dict_hash(&restore->old_regions->dict, data, is_number ? DICT_NUMBER_BYTES : value->bytes) ^ kind;
 }
 
 /* ---- rate limiters ----
- * Limiter entries cannot be stored directly. They are recreated by requests that consume the same share of the quota. */
+ * Limiter entries cannot be stored directly. They are recreated by requests that consume the same share of the
+ * quota. */
 
-static void consume_quota(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, bool strict, struct mcomp_limit limit)
+static void consume_quota(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry,
+                          bool strict, struct mcomp_limit limit)
 {
     struct mcomp_error error;
-    enum mcomp_status status = (strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, entry->key, entry->key_bytes, limit, NULL,
-                                                                                     cli_timeout_ms(restore->cli), &error);
-    if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status) /* The key may hold an ordinary value by now. */
+    enum mcomp_status status = (strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(
+        dict, entry->key, entry->key_bytes, limit, NULL, cli_timeout_ms(restore->cli), &error);
+    /* The key may hold an ordinary value by now. */
+    if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status)
         restore->limit_error = error;
 }
 
-/** Drains a token bucket so that it refills in entry->left_ms, unless its live state (`live_entries`, may be NULL) takes longer already. */
-static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, const struct fingerprint *live)
+/** Drains a token bucket so that it refills in entry->left_ms, unless its live state (`live_entries`, may be NULL)
+ *  takes longer already. */
+static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry,
+                           const struct fingerprint *live)
 {
     uint64_t used_ms = live && live->is_limit ? live->value : 0;
     if (entry->left_ms <= used_ms)
         return;
-    uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1; /* The period must cover both shares. */
+    /* The period must cover both shares. */
+    uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1;
     if (shares <= UINT32_MAX)
-        consume_quota(restore, dict, entry, false, (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
+        consume_quota(restore, dict, entry, false,
+                      (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
 }
 
-/** Adds the calls recorded in a sliding window (core/structures/limiter.h) to the key's live state. They are timestamped now, so they may
- *  expire late but never early. */
-static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct fingerprint *live)
+/** Adds the calls recorded in a sliding window (core/structures/limiter.h) to the key's live state. They are
+ *  timestamped now, so they may expire late but never early. */
+static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry,
+                           const struct dict_value *state, const struct fingerprint *live)
 {
     const uint8_t *end = state->data + state->bytes;
     uint64_t calls = 0, period_ms = (le64_get(state->data) - le64_get(end - DICT_WINDOW_RECORD_BYTES)) / 1000u;
-    for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end; record += DICT_WINDOW_RECORD_BYTES)
+    for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end;
+         record += DICT_WINDOW_RECORD_BYTES)
         calls += le32_get(record + sizeof(uint64_t));
-    const struct mcomp_limit limit = {.count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = live ? period_ms : entry->left_ms};
+    const struct mcomp_limit limit = {
+        .count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = live ? period_ms : entry->left_ms};
     consume_quota(restore, restore->dict, entry, true, limit);
 }
 
-static void restore_rate_limiter(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state,
-                                 const struct fingerprint *live)
+static void restore_rate_limiter(struct dict_restore *restore, const struct mcomp_dict_entry *entry,
+                                 const struct dict_value *state, const struct fingerprint *live)
 {
     if (state->bytes >= DICT_NUMBER_BYTES + DICT_WINDOW_RECORD_BYTES)
         restore_window(restore, entry, state, live);
@@ -157,15 +170,20 @@ static uint64_t region_now_ms(const struct old_region *region)
     return dict_clock_read(&region->clock, &now) / 1000u;
 }
 
-/** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err and returns false. */
-static bool convert_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
+/** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err
+ *  and returns false. */
+static bool convert_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms,
+                          struct mcomp_dict_entry *entry)
 {
-    const struct snapshot_view view = {.read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
+    const struct snapshot_view view = {
+        .read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
     struct dict_value value;
     arena_reset(&restore->arena);
-    if (restore->err.code != MCOMP_OK || !snapshot_view_value(&view, restore->current_region->info.address, &restore->current_region->dict, old, &value))
+    if (restore->err.code != MCOMP_OK ||
+        !snapshot_view_value(&view, restore->current_region->info.address, &restore->current_region->dict, old, &value))
         return false;
-    *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->expiry_ms > now_ms ? old->expiry_ms - now_ms : 0};
+    *entry = (struct mcomp_dict_entry){
+        .key = old->key, .key_bytes = old->key_bytes, .left_ms = old->expiry_ms > now_ms ? old->expiry_ms - now_ms : 0};
     entry->value.type = (enum mcomp_value_type)value.type; /* Both enums use the same values. */
     if (value.type == DICT_INTEGER) {
         memcpy(&entry->value.integer, value.data, DICT_NUMBER_BYTES);
@@ -179,25 +197,30 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
 }
 
 /** Calls `visit` for each unexpired entry in one slice of restore->current_region. */
-static enum cli_exit visit_slice(const struct cli *cli, struct dict_restore *restore, uint64_t slice, uint8_t *block, dict_entry_visitor *visit)
+static enum cli_exit visit_slice(const struct cli *cli, struct dict_restore *restore, uint64_t slice, uint8_t *block,
+                                 dict_entry_visitor *visit)
 {
     const struct dict *dict = &restore->current_region->dict;
     enum cli_exit code = CLI_DONE;
     struct err err;
-    for (uint32_t i = (uint32_t)(slice * dict->used / SLICES); i < (slice + 1) * dict->used / SLICES && code == CLI_DONE; i++) {
+    for (uint32_t i = (uint32_t)(slice * dict->used / SLICES);
+         i < (slice + 1) * dict->used / SLICES && code == CLI_DONE; i++) {
         uint64_t address = restore->current_region->info.address + dict_block_offset(dict, i);
         if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
         else if (dict_for_each(dict, block, region_now_ms(restore->current_region), visit, restore) != DICT_DONE)
-            code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time", restore->name, address);
+            code = cli_quit(cli, CLI_FAILED,
+                            "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time",
+                            restore->name, address);
         else if (restore->err.code != MCOMP_OK)
             code = cli_fail_err(cli, &restore->err);
     }
     return code;
 }
 
-/** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. The regions take turns, because each holds one range of
- *  hashes, and a growing dictionary divides the free space well only if its keys arrive evenly from all ranges. */
+/** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. The regions take turns, because each
+ *  holds one range of hashes, and a growing dictionary divides the free space well only if its keys arrive evenly from
+ *  all ranges. */
 static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restore *restore, dict_entry_visitor *visit)
 {
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
@@ -210,7 +233,8 @@ static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restor
     return code;
 }
 
-static bool needs_store(const struct dict_restore *restore, const struct fingerprint *live, const struct mcomp_dict_entry *entry, const struct dict_entry *old)
+static bool needs_store(const struct dict_restore *restore, const struct fingerprint *live,
+                        const struct mcomp_dict_entry *entry, const struct dict_entry *old)
 {
     return !live || (!live->is_limit && live->value != value_hash(restore, &entry->value, old->expiry_ms != 0));
 }
@@ -252,7 +276,9 @@ static int index_live_entry(void *arg, const struct mcomp_dict_entry *entry)
     struct dict_restore *restore = arg;
     bool is_limit = entry->value.type == MCOMP_VALUE_LIMIT;
     uint64_t value = is_limit ? entry->left_ms : value_hash(restore, &entry->value, entry->left_ms != 0);
-    add_fingerprint(&restore->live_entries, (struct fingerprint){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
+    add_fingerprint(
+        &restore->live_entries,
+        (struct fingerprint){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
     restore->live_limits += is_limit;
     return restore->live_entries.out_of_memory;
 }
@@ -261,8 +287,8 @@ static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_restore *restore = arg;
     const struct mcomp_dict_entry removal = {.key = entry->key, .key_bytes = entry->key_bytes};
-    if (entry->value.type != MCOMP_VALUE_LIMIT && !find_fingerprint(&restore->old_entries, dict_hash(&restore->old_regions->dict, entry->key,
-                                                                                                     entry->key_bytes)))
+    if (entry->value.type != MCOMP_VALUE_LIMIT &&
+        !find_fingerprint(&restore->old_entries, dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes)))
         restore->old_entries.out_of_memory |= !entry_sender_put(restore->sender, &removal, ++restore->number);
     return restore->old_entries.out_of_memory;
 }
@@ -270,13 +296,16 @@ static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
 /** Reports that the live dictionary cannot be compared with the snapshot, and how to replace it. */
 static enum cli_exit report_unreadable(const struct cli *cli, const struct dict_restore *restore, const char *reason)
 {
-    return cli_quit(cli, CLI_FAILED, "dictionary %s %s: to replace it, run 'mcomp region drop %s', and repeat the restore", restore->name, reason,
-                    restore->region_name);
+    return cli_quit(cli, CLI_FAILED,
+                    "dictionary %s %s: to replace it, run 'mcomp region drop %s', and repeat the restore",
+                    restore->name, reason, restore->region_name);
 }
 
-static enum cli_exit report_live_error(const struct cli *cli, const struct dict_restore *restore, const struct mcomp_error *error)
+static enum cli_exit report_live_error(const struct cli *cli, const struct dict_restore *restore,
+                                       const struct mcomp_error *error)
 {
-    return error->status == MCOMP_DATA_LOSS ? report_unreadable(cli, restore, "is damaged") : cli_fail(cli, error, false);
+    return error->status == MCOMP_DATA_LOSS ? report_unreadable(cli, restore, "is damaged")
+                                            : cli_fail(cli, error, false);
 }
 
 static enum cli_exit scan_live_dict(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
@@ -298,7 +327,8 @@ static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *
     if (restore->live.header_status != MCOMP_OK)
         return report_unreadable(cli, restore, "was overwritten, or has a newer format");
     const struct mcomp_dict_options options = {.cache = restore->live.dict.cache, .must_exist = 1};
-    enum mcomp_status status = mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
+    enum mcomp_status status =
+        mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
     return status == MCOMP_OK ? CLI_DONE : report_live_error(cli, restore, &error);
 }
 
@@ -309,28 +339,31 @@ static bool was_split(const struct dict_restore *restore)
     return hash_range_is_set(restore->old_regions->dict.range) && !restore->old_regions->dict.cache;
 }
 
-/** Returns the kind, size and node count of the dictionary in the snapshot. One that was split gets the defaults, and grows again by itself. */
+/** Returns the kind, size and node count of the dictionary in the snapshot. One that was split gets the defaults, and
+ *  grows again by itself. */
 static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore *restore)
 {
     if (was_split(restore))
         return (struct mcomp_dict_options){0};
     uint32_t nodes = mcomp_nodes(restore->part->grid);
-    struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .nodes = restore->old_count < nodes ? restore->old_count : nodes};
+    struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache,
+                                         .nodes = restore->old_count < nodes ? restore->old_count : nodes};
     for (uint32_t i = 0; i < restore->old_count; i++)
         options.bytes += restore->old_regions[i].info.bytes;
     options.bytes = options.bytes > DICT_BYTES_MIN ? options.bytes : DICT_BYTES_MIN;
     return options;
 }
 
-/** Returns true if the dictionary is missing, or was recreated with a different kind or a smaller size. A smaller one that has strict rate
- *  limiters is kept, because their state cannot be copied exactly. */
+/** Returns true if the dictionary is missing, or was recreated with a different kind or a smaller size. A smaller one
+ *  that has strict rate limiters is kept, because their state cannot be copied exactly. */
 static bool needs_new_dict(const struct dict_restore *restore)
 {
     const struct mcomp_dict_options old = snapshot_dict_options(restore);
     const struct live_region *live = &restore->live;
     if (!restore->dict || !restore->was_dropped)
         return !restore->dict;
-    bool is_smaller = live->dict.parts < old.nodes || live->info.bytes * live->dict.parts < restore->old_regions->info.bytes * restore->old_count;
+    bool is_smaller = live->dict.parts < old.nodes ||
+                      live->info.bytes * live->dict.parts < restore->old_regions->info.bytes * restore->old_count;
     is_smaller &= !was_split(restore) && !hash_range_is_set(live->dict.range);
     return live->dict.cache != old.cache || (is_smaller && !live->dict.has_windows);
 }
@@ -352,7 +385,8 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     int has_retired;
     restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.seed);
     enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, copy_rate_limiter) : CLI_DONE;
-    if (code == CLI_DONE && region_replace(grid, restore->region_name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE && region_replace(grid, restore->region_name, staging, retired, &has_retired,
+                                           cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code != CLI_DONE) {
         (void)!mcomp_region_drop(grid, staging, cli_timeout_ms(cli), &error);
@@ -371,26 +405,30 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     return open_live_dict(cli, restore);
 }
 
-/** Creates an empty dictionary like the dropped one. It is renamed last, because running clients create a default dictionary whenever the
- *  name is unused. */
+/** Creates an empty dictionary like the dropped one. It is renamed last, because running clients create a default
+ *  dictionary whenever the name is unused. */
 static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *restore)
 {
     const struct mcomp_dict_options options = snapshot_dict_options(restore);
     char staging[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error, ignored;
     restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.seed);
-    if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging, cli_timeout_ms(cli), &error) == MCOMP_OK)
+    if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging,
+                        cli_timeout_ms(cli), &error) == MCOMP_OK)
         return switch_to_staging(cli, restore, staging);
     /* Clean up: some parts of the staging dictionary may have been created. */
     (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored);
     if (error.status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
         return cli_fail(cli, &error, false);
     if (restore->live.dict.cache != options.cache) {
-        cli_message(cli, "nothing was changed: to make space, stop the programs that use %s, and run 'mcomp region drop %s'", restore->name,
-                    restore->live.info.name);
+        cli_message(cli,
+                    "nothing was changed: to make space, stop the programs that use %s, and run 'mcomp region drop %s'",
+                    restore->name, restore->live.info.name);
         return cli_fail(cli, &error, false);
     }
-    cli_message(cli, "warning: the grid has no space for a dictionary of the earlier size, so the entries go into the one that has the name now");
+    cli_message(
+        cli,
+        "warning: the grid has no space for a dictionary of the earlier size, so the entries go into the one that has the name now");
     return CLI_DONE;
 }
 
@@ -405,22 +443,27 @@ static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *re
         code = visit_old_entries(cli, restore, index_old_entry);
     sort_fingerprints(&restore->old_entries);
     for (size_t i = 0; i < restore->live_entries.count; i++)
-        restore->removes += !restore->live_entries.item[i].is_limit && !find_fingerprint(&restore->old_entries, restore->live_entries.item[i].key);
+        restore->removes += !restore->live_entries.item[i].is_limit &&
+                            !find_fingerprint(&restore->old_entries, restore->live_entries.item[i].key);
     if (code == CLI_DONE && (restore->old_entries.out_of_memory || restore->live_entries.out_of_memory))
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     return code;
 }
 
 /** Reports how many entries could not be restored, and what to do about it. */
-static enum cli_exit report_incomplete(const struct cli *cli, const struct dict_restore *restore, const struct entry_sender_stats *sent)
+static enum cli_exit report_incomplete(const struct cli *cli, const struct dict_restore *restore,
+                                       const struct entry_sender_stats *sent)
 {
     const struct mcomp_error *cause = sent->failed ? &sent->error : &restore->limit_error;
     struct mcomp_error error = *cause;
-    const char *remedy = cause->status == MCOMP_RESOURCE_EXHAUSTED ? "Make space and run the same command again, or restore the whole grid, which fits as it is"
-                                                                   : "Run the same command again";
-    snprintf(error.text, sizeof error.text, "the restore is incomplete: %" PRIu64 " of %zu entries%s are not as in the snapshot: %.260s. %s", sent->failures,
-             restore->old_entries.count + (size_t)(restore->removes - restore->discarded), restore->limit_error.status ? ", and some limiters," : "",
-             cause->text, remedy);
+    const char *remedy =
+        cause->status == MCOMP_RESOURCE_EXHAUSTED
+            ? "Make space and run the same command again, or restore the whole grid, which fits as it is"
+            : "Run the same command again";
+    snprintf(error.text, sizeof error.text,
+             "the restore is incomplete: %" PRIu64 " of %zu entries%s are not as in the snapshot: %.260s. %s",
+             sent->failures, restore->old_entries.count + (size_t)(restore->removes - restore->discarded),
+             restore->limit_error.status ? ", and some limiters," : "", cause->text, remedy);
     return cli_fail(cli, &error, false);
 }
 
@@ -428,7 +471,8 @@ static enum cli_exit report_incomplete(const struct cli *cli, const struct dict_
 static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *restore)
 {
     struct mcomp_error error;
-    if (entry_sender_open(&restore->sender, cli, restore->part->grid, restore->dict, MCOMP_PUT_ALWAYS, &error) != MCOMP_OK)
+    if (entry_sender_open(&restore->sender, cli, restore->part->grid, restore->dict, MCOMP_PUT_ALWAYS, &error) !=
+        MCOMP_OK)
         return cli_fail(cli, &error, false);
     enum cli_exit code = scan_live_dict(cli, restore, remove_if_new);
     entry_sender_finish(restore->sender);
@@ -452,12 +496,14 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
     else if (restore->live_limits)
         cli_message(cli, "%" PRIu64 " entries of limiters were left as they are", restore->live_limits);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name), "cut_utc_ns",
-                                                        output_json_number(cut_utc_ns), "dictionary", output_json_text(restore->name), "entries",
-                                                        output_json_number(entries), "stored", output_json_number(sent->stored), "removed",
-                                                        output_json_number(removed))));
-    printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64 " newer ones were removed\n", restore->name,
-           snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
+        return cli_json_done(cli, output_json(json_pack(
+                                      "{s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name),
+                                      "cut_utc_ns", output_json_number(cut_utc_ns), "dictionary",
+                                      output_json_text(restore->name), "entries", output_json_number(entries), "stored",
+                                      output_json_number(sent->stored), "removed", output_json_number(removed))));
+    printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64
+           " newer ones were removed\n",
+           restore->name, snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
     return CLI_DONE;
 }
 
@@ -470,9 +516,14 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
         code = plan_updates(cli, restore);
     if (code == CLI_DONE && !restore->part->yes) {
         if (restore->dict && needs_new_dict(restore))
-            fprintf(stderr, "%s was dropped and created again. It gets back its earlier kind and size.\n", restore->name);
-        fprintf(stderr, "This stores %" PRIu64 " entries of dictionary %s as they were at %s, and removes %" PRIu64 " newer ones.\nAre you sure? [y/N] ",
-                restore->stores, restore->name, snapshot_format_time(snapshot_reader_header(restore->part->reader)->cut_utc_ns, when), restore->removes);
+            fprintf(stderr, "%s was dropped and created again. It gets back its earlier kind and size.\n",
+                    restore->name);
+        fprintf(stderr,
+                "This stores %" PRIu64 " entries of dictionary %s as they were at %s, and removes %" PRIu64
+                " newer ones.\nAre you sure? [y/N] ",
+                restore->stores, restore->name,
+                snapshot_format_time(snapshot_reader_header(restore->part->reader)->cut_utc_ns, when),
+                restore->removes);
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
@@ -483,7 +534,8 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
-static enum mcomp_status add_old_region(struct dict_restore *restore, const struct mcomp_region_info *region, struct err *err)
+static enum mcomp_status add_old_region(struct dict_restore *restore, const struct mcomp_region_info *region,
+                                        struct err *err)
 {
     struct old_region *old = &restore->old_regions[restore->old_count];
     uint8_t header[DICT_CLOCK_END];
@@ -498,8 +550,10 @@ static enum mcomp_status add_old_region(struct dict_restore *restore, const stru
     return MCOMP_OK;
 }
 
-/** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_parse_header() and of reading the snapshot. */
-static enum mcomp_status find_old_regions(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
+/** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_parse_header() and of reading the
+ *  snapshot. */
+static enum mcomp_status find_old_regions(struct dict_restore *restore, const struct mcomp_region_info *first,
+                                          struct err *err)
 {
     struct region_directory directory;
     struct region_parts parts;
@@ -512,24 +566,30 @@ static enum mcomp_status find_old_regions(struct dict_restore *restore, const st
         status = restore->old_regions ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     }
     for (uint32_t i = 0; status == MCOMP_OK && i < parts.count; i++) {
-        if (i > 0 && !parts.is_ranged && region_parse_part_name(parts.entry[i]->info.name, NULL) >= restore->old_regions->dict.parts)
+        if (i > 0 && !parts.is_ranged &&
+            region_parse_part_name(parts.entry[i]->info.name, NULL) >= restore->old_regions->dict.parts)
             break;
         status = add_old_region(restore, &parts.entry[i]->info, err);
-        if (status == MCOMP_NOT_FOUND && (i > 0 || parts.is_ranged)) /* This part was still being created, or its node had lost its memory. */
+        /* This part was still being created, or its node had lost its memory. */
+        if (status == MCOMP_NOT_FOUND && (i > 0 || parts.is_ranged))
             status = i + 1 < parts.count || restore->old_count > 0 ? MCOMP_OK : status;
     }
     region_directory_free(&directory);
     return status;
 }
 
-enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region)
+enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part,
+                           const struct mcomp_region_info *region)
 {
-    struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1, .region_name = region->name};
+    struct dict_restore restore = {
+        .cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1, .region_name = region->name};
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
-        return cli_quit(cli, CLI_USAGE, "a dictionary can only be restored as a whole: leave out the offset and the length");
+        return cli_quit(cli, CLI_USAGE,
+                        "a dictionary can only be restored as a whole: leave out the offset and the length");
     arena_init(&restore.arena);
-    enum cli_exit code = find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
+    enum cli_exit code =
+        find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
     arena_close(&restore.arena);
     entry_sender_close(restore.sender);
     mcomp_dict_close(restore.dict);

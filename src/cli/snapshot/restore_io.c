@@ -17,7 +17,8 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     struct err ignored;
     *live = (struct live_region){.header_status = MCOMP_NOT_FOUND};
-    /* The header counts only if the region is still at the same address afterwards. A structure may have migrated in between. */
+    /* The header counts only if the region is still at the same address afterwards. A structure may have migrated in
+     * between. */
     for (bool has_header = false;;) {
         struct mcomp_region *region;
         enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
@@ -27,7 +28,9 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
         live->info = *mcomp_region_info(region);
         if (!is_confirmed) {
             memset(header, 0, sizeof header);
-            status = mcomp_region_read(region, 0, header, live->info.bytes < sizeof header ? live->info.bytes : sizeof header, cli_timeout_ms(cli), &error);
+            status = mcomp_region_read(region, 0, header,
+                                       live->info.bytes < sizeof header ? live->info.bytes : sizeof header,
+                                       cli_timeout_ms(cli), &error);
         }
         mcomp_region_close(region);
         if (is_confirmed)
@@ -37,7 +40,8 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
         has_header = status == MCOMP_OK;
     }
     live->exists = true;
-    live->header_status = dict_parse_header(header, UINT64_MAX / 2, &live->dict, &ignored); /* The region may have grown since the lookup. */
+    /* The region may have grown since the lookup. */
+    live->header_status = dict_parse_header(header, UINT64_MAX / 2, &live->dict, &ignored);
     return CLI_DONE;
 }
 
@@ -46,7 +50,8 @@ void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *pref
     snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%s-%016" PRIx64, prefix, purpose, id);
 }
 
-enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address, uint64_t length)
+enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address,
+                                   uint64_t length)
 {
     struct err err;
     if (snapshot_reader_check(part->reader, address, length, &err) == MCOMP_OK)
@@ -65,13 +70,15 @@ static enum mcomp_status read_next_piece(void *self, uint8_t *bytes, size_t *len
 {
     struct cursor *cursor = self;
     *length = cursor->left < *length ? (size_t)cursor->left : *length;
-    enum mcomp_status status = *length ? snapshot_reader_read(cursor->reader, cursor->address, *length, bytes, err) : MCOMP_OK;
+    enum mcomp_status status =
+        *length ? snapshot_reader_read(cursor->reader, cursor->address, *length, bytes, err) : MCOMP_OK;
     cursor->address += *length;
     cursor->left -= *length;
     return status;
 }
 
-static enum cli_exit write_pieces(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+static enum cli_exit write_pieces(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to,
+                                  uint64_t length)
 {
     struct interrupt interrupt;
     struct err err;
@@ -79,16 +86,24 @@ static enum cli_exit write_pieces(const struct cli *cli, const struct restore_pa
     struct transfer_result result;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    const struct transfer_plan plan = {.direction = TRANSFER_TO_GRID, .address = to, .length = length, .room = length, .title = "restore",
-                                       .piece = transfer_piece_bulk(part->grid), .interrupt = &interrupt, .move = read_next_piece, .self = &cursor};
+    const struct transfer_plan plan = {.direction = TRANSFER_TO_GRID,
+                                       .address = to,
+                                       .length = length,
+                                       .room = length,
+                                       .title = "restore",
+                                       .piece = transfer_piece_bulk(part->grid),
+                                       .interrupt = &interrupt,
+                                       .move = read_next_piece,
+                                       .self = &cursor};
     enum cli_exit code = transfer_run(cli, part->grid, &plan, &result) != MCOMP_OK ? CLI_FAILED
-                         : result.end == TRANSFER_DONE                            ? CLI_DONE
-                                                                                  : transfer_fail(cli, &plan, &result);
+                         : result.end == TRANSFER_DONE                             ? CLI_DONE
+                                                                                   : transfer_fail(cli, &plan, &result);
     interrupt_close(&interrupt);
     return code;
 }
 
-static enum cli_exit write_atomically(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+static enum cli_exit write_atomically(const struct cli *cli, const struct restore_part *part, uint64_t from,
+                                      uint64_t to, uint64_t length)
 {
     uint8_t *bytes = malloc(length);
     struct mcomp_error error;
@@ -109,14 +124,18 @@ bool restore_is_atomic(const struct restore_part *part, uint64_t length)
     return length <= transfer_piece_atomic(part->grid);
 }
 
-enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to,
+                           uint64_t length)
 {
-    return length == 0 ? CLI_DONE : (restore_is_atomic(part, length) ? write_atomically : write_pieces)(cli, part, from, to, length);
+    return length == 0
+               ? CLI_DONE
+               : (restore_is_atomic(part, length) ? write_atomically : write_pieces)(cli, part, from, to, length);
 }
 
 /** Writes to a region atomically, even across nodes. */
-static enum mcomp_status write_region_piece(const struct cli *cli, struct mcomp *grid, struct mcomp_region *region, uint64_t offset, const uint8_t *bytes,
-                                            size_t length, struct mcomp_error *error)
+static enum mcomp_status write_region_piece(const struct cli *cli, struct mcomp *grid, struct mcomp_region *region,
+                                            uint64_t offset, const uint8_t *bytes, size_t length,
+                                            struct mcomp_error *error)
 {
     uint64_t address = mcomp_region_info(region)->address + offset, segment = mcomp_segment_size(grid);
     struct mcomp_txn *txn;
@@ -133,7 +152,8 @@ static enum mcomp_status write_region_piece(const struct cli *cli, struct mcomp 
     return status;
 }
 
-enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore_part *part, uint64_t from, const char *name, uint64_t offset, uint64_t length)
+enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore_part *part, uint64_t from,
+                                     const char *name, uint64_t offset, uint64_t length)
 {
     struct mcomp_region *region;
     struct mcomp_error error;
@@ -143,7 +163,8 @@ enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore
         return cli_fail(cli, &error, false);
     uint64_t piece = restore_is_atomic(part, length) ? length : transfer_piece_bulk(part->grid), done = 0;
     uint8_t *bytes = malloc(piece + 1);
-    enum mcomp_status read_status = bytes ? MCOMP_OK : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory"), status = MCOMP_OK;
+    enum mcomp_status read_status = bytes ? MCOMP_OK : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory"),
+                      status = MCOMP_OK;
     progress_begin(&progress, "restore", length, cli->err_terminal && piece < length, clock_mono_ns());
     for (; done < length && read_status == MCOMP_OK && status == MCOMP_OK; done += piece) {
         piece = length - done < piece ? length - done : piece;

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Clients keep running during the restore, and create a queue or log as soon as they find its name unused. The steps are therefore:
+/* Clients keep running during the restore, and create a queue or log as soon as they find its name unused. The steps
+ * are therefore:
  *   1. Copy the snapshot's bytes to a staging region.
- *   2. Rename it to the original name. Any queue or log created since the drop (the successor) is renamed in the same transaction.
+ *   2. Rename it to the original name. Any queue or log created since the drop (the successor) is renamed in the same
+ *      transaction.
  *   3. Retire the successor, so that clients that have it open look up the name again.
  *   4. Move the successor's jobs or entries to the restored region, and drop the successor.
- * If the command dies after step 2, the successor retains its data and the progress marker, and the next run resumes at step 3. */
+ * If the command dies after step 2, the successor retains its data and the progress marker, and the next run resumes at
+ * step 3. */
 #include "cli/snapshot/restore_jobs_log.h"
 
 #include <inttypes.h>
@@ -26,7 +29,7 @@
 #include "mcomp_txn.h"
 
 /* Offsets into an unused area of the successor's first page. */
-#define SAVED_HEADER_AT 2048u                        /* Where the successor's header is saved when it is retired. */
+#define SAVED_HEADER_AT 2048u                          /* Where the successor's header is saved when it is retired. */
 #define MOVED_AT (SAVED_HEADER_AT + DICT_HEADER_BYTES) /* 64-bit number of the last job or entry moved. */
 
 #define CATCH_UP_ROUNDS 8u
@@ -36,9 +39,9 @@ struct restore {
     const struct restore_part *part;
     const struct mcomp_region_info *region; /* The region in the snapshot. */
     bool is_log;
-    const char *prefix, *kind, *items;      /* For example "jobs/", "queue", "jobs". */
+    const char *prefix, *kind, *items; /* For example "jobs/", "queue", "jobs". */
     char staging[MCOMP_REGION_NAME_BYTES], retired[MCOMP_REGION_NAME_BYTES];
-    uint64_t moved;                         /* Jobs or entries moved by this run. */
+    uint64_t moved; /* Jobs or entries moved by this run. */
     struct mcomp_error error;
 };
 
@@ -70,7 +73,8 @@ static enum mcomp_status read_successor(void *source, uint64_t address, uint64_t
 {
     struct successor *successor = source;
     struct mcomp_error error;
-    if (mcomp_read(successor->restore->part->grid, address, bytes, length, timeout_ms(successor->restore), &error) != MCOMP_OK)
+    if (mcomp_read(successor->restore->part->grid, address, bytes, length, timeout_ms(successor->restore), &error) !=
+        MCOMP_OK)
         return err_set(err, error.status, "%s", error.text);
     if (address == successor->info->address && length >= DICT_HEADER_BYTES)
         memcpy(bytes, successor->header, DICT_HEADER_BYTES);
@@ -83,17 +87,22 @@ static struct mcomp_value convert_value(const Mcomp__V1__Value *value)
         return mcomp_integer(value->integer);
     if (value->value_case == MCOMP__V1__VALUE__VALUE_REAL)
         return mcomp_real(value->real);
-    return mcomp_bytes((enum mcomp_value_type)value->value_case, value->data.data, value->data.len); /* Both enums use the same values. */
+    /* Both enums use the same values. */
+    return mcomp_bytes((enum mcomp_value_type)value->value_case, value->data.data, value->data.len);
 }
 
-/** Decides whether a job keeps its key when it is moved. If an active job of the restored queue has that key, both must run, so the moved one does not. */
-static enum mcomp_status check_key(struct restore *restore, struct mcomp_jobs *jobs, const Mcomp__V1__Job *job, bool *keeps_key)
+/** Decides whether a job keeps its key when it is moved. If an active job of the restored queue has that key, both must
+ *  run, so the moved one does not. */
+static enum mcomp_status check_key(struct restore *restore, struct mcomp_jobs *jobs, const Mcomp__V1__Job *job,
+                                   bool *keeps_key)
 {
     struct mcomp_job_info holder = {0};
     *keeps_key = false;
-    if (job->key.len == 0 || job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED) /* A failed job has released its key. */
+    /* A failed job has released its key. */
+    if (job->key.len == 0 || job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED)
         return MCOMP_OK;
-    enum mcomp_status status = mcomp_jobs_get_by_key(jobs, job->key.data, job->key.len, &holder, timeout_ms(restore), &restore->error);
+    enum mcomp_status status =
+        mcomp_jobs_get_by_key(jobs, job->key.data, job->key.len, &holder, timeout_ms(restore), &restore->error);
     *keeps_key = status == MCOMP_NOT_FOUND || (status == MCOMP_OK && holder.job.state == MCOMP_JOB_FAILED);
     mcomp_value_free(&holder.job.value);
     return status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
@@ -112,20 +121,28 @@ static enum mcomp_status move_job(struct successor *successor, struct mcomp_jobs
         status = mcomp_txn_begin(restore->part->grid, &txn, &restore->error);
     if (status != MCOMP_OK)
         return status;
-    status = mcomp_txn_compare(txn, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved, &restore->error);
+    status = mcomp_txn_compare(txn, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved,
+                               &restore->error);
     if (status == MCOMP_OK)
-        status = mcomp_txn_write(txn, successor->info->address + MOVED_AT, &job->number, sizeof job->number, &restore->error);
+        status = mcomp_txn_write(txn, successor->info->address + MOVED_AT, &job->number, sizeof job->number,
+                                 &restore->error);
     if (status == MCOMP_OK && keeps_key)
-        status = mcomp_txn_jobs_put_unique(txn, jobs, job->key.data, job->key.len, convert_value(job->value), job->due_ms, NULL, &added, &restore->error);
+        status = mcomp_txn_jobs_put_unique(txn, jobs, job->key.data, job->key.len, convert_value(job->value),
+                                           job->due_ms, NULL, &added, &restore->error);
     else if (status == MCOMP_OK)
         status = mcomp_txn_jobs_put(txn, jobs, convert_value(job->value), job->due_ms, NULL, &restore->error);
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, timeout_ms(restore), &result, &restore->error);
     mcomp_txn_end(txn);
     if (status == MCOMP_OK && !added)
-        cli_message(restore->cli, "job %" PRIu64 " of the new queue was not added, because the restored queue already had a job with its key", job->number);
+        cli_message(restore->cli,
+                    "job %" PRIu64
+                    " of the new queue was not added, because the restored queue already had a job with its key",
+                    job->number);
     else if (status == MCOMP_OK && job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN)
-        cli_message(restore->cli, "warning: a worker has just taken job %" PRIu64 " of the new queue, which will therefore run again", job->number);
+        cli_message(restore->cli,
+                    "warning: a worker has just taken job %" PRIu64 " of the new queue, which will therefore run again",
+                    job->number);
     successor->moved = job->number;
     restore->moved += status == MCOMP_OK && added;
     return status;
@@ -167,7 +184,8 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     size_t count = 0;
     enum cli_exit code = list_jobs(successor, &list, &count);
     if (code == CLI_DONE)
-        code = check_status(restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_ms(restore), &restore->error));
+        code = check_status(
+            restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
         jobs_allow_malformed(jobs);
     for (size_t i = 0; i < count && code == CLI_DONE; i++)
@@ -178,28 +196,35 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     return code;
 }
 
-/** Stores the number of the last job or entry moved. Fails if the successor has migrated, because its old memory may belong to another region by now. */
-static enum mcomp_status store_progress(struct restore *restore, const struct mcomp_region_info *successor, uint64_t moved)
+/** Stores the number of the last job or entry moved. Fails if the successor has migrated, because its old memory may
+ *  belong to another region by now. */
+static enum mcomp_status store_progress(struct restore *restore, const struct mcomp_region_info *successor,
+                                        uint64_t moved)
 {
     struct mcomp_region *region;
-    enum mcomp_status status = mcomp_region_open(restore->part->grid, successor->name, &region, timeout_ms(restore), &restore->error);
+    enum mcomp_status status =
+        mcomp_region_open(restore->part->grid, successor->name, &region, timeout_ms(restore), &restore->error);
     if (status != MCOMP_OK)
         return status;
     if (mcomp_region_info(region)->address == successor->address) {
         status = mcomp_region_write(region, MOVED_AT, &moved, sizeof moved, timeout_ms(restore), &restore->error);
     } else {
         status = restore->error.status = MCOMP_ABORTED;
-        snprintf(restore->error.text, sizeof restore->error.text, "%s has migrated meanwhile: run the same command again", successor->name);
+        snprintf(restore->error.text, sizeof restore->error.text,
+                 "%s has migrated meanwhile: run the same command again", successor->name);
     }
     mcomp_region_close(region);
     return status;
 }
 
-/** Moves one log entry. Appends are not transactional, so if the command dies here, the next run appends the entry again. */
-static enum mcomp_status move_entry(struct successor *successor, struct mcomp_log *log, const Mcomp__V1__LogEntry *entry)
+/** Moves one log entry. Appends are not transactional, so if the command dies here, the next run appends the entry
+ *  again. */
+static enum mcomp_status move_entry(struct successor *successor, struct mcomp_log *log,
+                                    const Mcomp__V1__LogEntry *entry)
 {
     struct restore *restore = successor->restore;
-    enum mcomp_status status = mcomp_log_append(log, convert_value(entry->value), NULL, timeout_ms(restore), &restore->error);
+    enum mcomp_status status =
+        mcomp_log_append(log, convert_value(entry->value), NULL, timeout_ms(restore), &restore->error);
     if (status != MCOMP_OK)
         return status;
     successor->moved = entry->number;
@@ -215,7 +240,8 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
     struct mcomp_log *log = NULL;
     Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
     read.part = &successor->part;
-    enum cli_exit code = check_status(restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_ms(restore), &restore->error));
+    enum cli_exit code = check_status(
+        restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
         log_allow_malformed(log);
     for (uint64_t end = UINT64_MAX; code == CLI_DONE && successor->moved + 1 < end;) {
@@ -233,12 +259,14 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
 }
 
 /** Moves the successor's remaining data to the region `target`. The successor's header is at offset `header_at`. */
-static enum cli_exit move_data(struct restore *restore, const struct mcomp_region_info *info, uint32_t header_at, const char *target)
+static enum cli_exit move_data(struct restore *restore, const struct mcomp_region_info *info, uint32_t header_at,
+                               const char *target)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     uint8_t page[MOVED_AT + sizeof(uint64_t)];
     struct successor successor = {.restore = restore, .info = info, .part = MCOMP__V1__PART__INIT};
-    enum cli_exit code = check_status(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page, timeout_ms(restore), &restore->error));
+    enum cli_exit code = check_status(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page,
+                                                          timeout_ms(restore), &restore->error));
     /* No client has initialized the successor yet, so there is nothing to move. */
     if (code != CLI_DONE || memcmp(page + header_at, zeros, sizeof zeros) == 0)
         return code;
@@ -246,7 +274,10 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
     memcpy(&successor.moved, page + MOVED_AT, sizeof successor.moved);
     successor.part.address = info->address;
     successor.part.length = info->bytes;
-    successor.past = (struct snapshot_view){.read = read_successor, .source = &successor, .arena = &successor.arena, .now_us = clock_utc_ns() / 1000u,
+    successor.past = (struct snapshot_view){.read = read_successor,
+                                            .source = &successor,
+                                            .arena = &successor.arena,
+                                            .now_us = clock_utc_ns() / 1000u,
                                             .err = &successor.err};
     arena_init(&successor.arena);
     code = (restore->is_log ? move_entries : move_jobs)(&successor, target + strlen(restore->prefix));
@@ -254,8 +285,8 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
     return code;
 }
 
-/** Moves a log's entries to the staging region while clients are still appending to the successor. This leaves few to move after the
- *  switch, when newer entries can overtake them. */
+/** Moves a log's entries to the staging region while clients are still appending to the successor. This leaves few to
+ *  move after the switch, when newer entries can overtake them. */
 static enum cli_exit copy_successor_entries(struct restore *restore, const struct mcomp_region_info *info)
 {
     enum cli_exit code = CLI_DONE;
@@ -269,15 +300,16 @@ static enum cli_exit copy_successor_entries(struct restore *restore, const struc
 
 /* ---- retiring the successor ---- */
 
-/** Moves the header to SAVED_HEADER_AT and zeroes the original, so that clients see the region as dropped. Sets *done to false if the header
- *  changed concurrently. */
+/** Moves the header to SAVED_HEADER_AT and zeroes the original, so that clients see the region as dropped. Sets *done
+ *  to false if the header changed concurrently. */
 static enum mcomp_status hide_header(struct restore *restore, uint64_t address, bool *done)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     uint8_t header[DICT_HEADER_BYTES];
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
-    enum mcomp_status status = mcomp_read(restore->part->grid, address, header, sizeof header, timeout_ms(restore), &restore->error);
+    enum mcomp_status status =
+        mcomp_read(restore->part->grid, address, header, sizeof header, timeout_ms(restore), &restore->error);
     *done = status == MCOMP_OK && memcmp(header, zeros, sizeof header) == 0;
     if (status == MCOMP_OK && !*done)
         status = mcomp_txn_begin(restore->part->grid, &txn, &restore->error);
@@ -313,8 +345,8 @@ static enum cli_exit merge_successor(struct restore *restore)
     if (code == CLI_DONE)
         code = check_status(restore, mcomp_region_drop(grid, restore->retired, timeout_ms(restore), &restore->error));
     if (code != CLI_DONE)
-        cli_message(restore->cli, "%s is back, but newer %s are still in region %s: run the same command again", restore->region->name, restore->items,
-                    restore->retired);
+        cli_message(restore->cli, "%s is back, but newer %s are still in region %s: run the same command again",
+                    restore->region->name, restore->items, restore->retired);
     return code;
 }
 
@@ -330,20 +362,27 @@ static enum cli_exit check_successor(struct restore *restore, const struct dict 
     enum cli_exit code = restore_find_live(restore->cli, restore->part->grid, name, live);
     if (code != CLI_DONE || live->header_status == MCOMP_NOT_FOUND)
         return code;
-    if (live->header_status != MCOMP_OK || live->dict.id == header->id || live->dict.is_log != header->is_log || !live->dict.attempts != !header->attempts ||
-        live->dict.first < DICT_TABLE_AT)
-        return cli_quit(restore->cli, CLI_FAILED, "%s still exists, and cannot be restored in place: %s. Drop the region first, or look at the old one with: "
-                        "mcomp serve '%s'", name, restore->is_log ? "its readers would miss entries" : "finished jobs would run again",
-                        restore->part->argument);
+    if (live->header_status != MCOMP_OK || live->dict.id == header->id || live->dict.is_log != header->is_log ||
+        !live->dict.attempts != !header->attempts || live->dict.first < DICT_TABLE_AT)
+        return cli_quit(
+            restore->cli, CLI_FAILED,
+            "%s still exists, and cannot be restored in place: %s. Drop the region first, or look at the old one with: "
+            "mcomp serve '%s'",
+            name, restore->is_log ? "its readers would miss entries" : "finished jobs would run again",
+            restore->part->argument);
     if (restore->is_log)
         return CLI_DONE;
-    code = check_status(restore, mcomp_jobs_open(restore->part->grid, name + strlen(restore->prefix), &options, &jobs, timeout_ms(restore), &restore->error));
+    code = check_status(restore, mcomp_jobs_open(restore->part->grid, name + strlen(restore->prefix), &options, &jobs,
+                                                 timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
         code = check_status(restore, mcomp_jobs_count(jobs, &counts, timeout_ms(restore), &restore->error));
     mcomp_jobs_close(jobs);
     if (code == CLI_DONE && counts.taken)
-        return cli_quit(restore->cli, CLI_FAILED, "%s was dropped and created again, and workers hold %" PRIu64 " of its jobs, which would run twice: let them "
-                        "finish or stop them, and run the same command again", name, counts.taken);
+        return cli_quit(restore->cli, CLI_FAILED,
+                        "%s was dropped and created again, and workers hold %" PRIu64
+                        " of its jobs, which would run twice: let them "
+                        "finish or stop them, and run the same command again",
+                        name, counts.taken);
     return code;
 }
 
@@ -356,32 +395,40 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     struct mcomp_region *region = NULL;
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     (void)!mcomp_refresh_nodes(grid, timeout_ms(restore), NULL); /* If no node responds, the next call reports it. */
-    uint32_t nodes = mcomp_total_nodes(grid), preferred = node < mcomp_nodes(grid) ? mcomp_nodes(grid) : nodes; /* Legacy clients cannot use added nodes. */
+    /* Legacy clients cannot use added nodes. */
+    uint32_t nodes = mcomp_total_nodes(grid), preferred = node < mcomp_nodes(grid) ? mcomp_nodes(grid) : nodes;
     for (uint32_t i = 0; i < 2 * nodes && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
-        const struct mcomp_region_options options = {.alignment = i % 2 == 0 && old->alignment > REGION_PART_ALIGNMENT ? old->alignment : REGION_PART_ALIGNMENT,
-                                                     .on_node = 1, .node = i / 2 < preferred ? (uint32_t)((node + i / 2) % preferred) : i / 2};
-        status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_ms(restore), &restore->error);
+        const struct mcomp_region_options options = {
+            .alignment = i % 2 == 0 && old->alignment > REGION_PART_ALIGNMENT ? old->alignment : REGION_PART_ALIGNMENT,
+            .on_node = 1,
+            .node = i / 2 < preferred ? (uint32_t)((node + i / 2) % preferred) : i / 2};
+        status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_ms(restore),
+                                     &restore->error);
     }
     if (status == MCOMP_ALREADY_EXISTS)
-        return cli_quit(restore->cli, CLI_FAILED, "another restore of %s is running, or was killed: in that case, run 'mcomp region drop %s' first", old->name,
-                        restore->staging);
+        return cli_quit(
+            restore->cli, CLI_FAILED,
+            "another restore of %s is running, or was killed: in that case, run 'mcomp region drop %s' first",
+            old->name, restore->staging);
     if (status == MCOMP_OK)
         *address = mcomp_region_info(region)->address;
     mcomp_region_close(region);
     return check_status(restore, status);
 }
 
-/** Copies the snapshot's bytes without their entry copy, which describes the old region. The header comes last: from then on, the structure may migrate. */
+/** Copies the snapshot's bytes without their entry copy, which describes the old region. The header comes last: from
+ *  then on, the structure may migrate. */
 static enum cli_exit fill_staging(struct restore *restore, const struct dict *header, uint64_t address)
 {
     static const uint8_t zeros[REGION_ENTRY_BYTES];
     const struct mcomp_region_info *old = restore->region;
-    enum cli_exit code = restore_copy(restore->cli, restore->part, old->address + DICT_HEADER_BYTES, address + DICT_HEADER_BYTES,
-                                      old->bytes - DICT_HEADER_BYTES);
+    enum cli_exit code = restore_copy(restore->cli, restore->part, old->address + DICT_HEADER_BYTES,
+                                      address + DICT_HEADER_BYTES, old->bytes - DICT_HEADER_BYTES);
     if (code == CLI_DONE && header->first >= REGION_ENTRY_COPY_AT + sizeof zeros)
-        code = check_status(restore, mcomp_write(restore->part->grid, address + REGION_ENTRY_COPY_AT, zeros, sizeof zeros, timeout_ms(restore),
-                                                 &restore->error));
-    return code == CLI_DONE ? restore_copy(restore->cli, restore->part, old->address, address, DICT_HEADER_BYTES) : code;
+        code = check_status(restore, mcomp_write(restore->part->grid, address + REGION_ENTRY_COPY_AT, zeros,
+                                                 sizeof zeros, timeout_ms(restore), &restore->error));
+    return code == CLI_DONE ? restore_copy(restore->cli, restore->part, old->address, address, DICT_HEADER_BYTES)
+                            : code;
 }
 
 /** Installs the restored region under its original name (steps 1 and 2). On failure, the grid is unchanged. */
@@ -403,8 +450,8 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
         code = copy_successor_entries(restore, &live.info);
     if (code == CLI_DONE)
-        code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired, &has_retired, timeout_ms(restore),
-                                                    &restore->error));
+        code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired,
+                                                    &has_retired, timeout_ms(restore), &restore->error));
     if (code != CLI_DONE)
         (void)!mcomp_region_drop(grid, restore->staging, timeout_ms(restore), &ignored);
     return code;
@@ -419,10 +466,13 @@ static enum cli_exit confirm(struct restore *restore, const struct dict *header)
         code = restore_verify_range(restore->cli, restore->part, restore->region->address, restore->region->bytes);
     if (code != CLI_DONE || restore->part->yes)
         return code;
-    fprintf(stderr, "This restores the %s %s as it was at %s.\n", restore->kind, restore->region->name + strlen(restore->prefix),
+    fprintf(stderr, "This restores the %s %s as it was at %s.\n", restore->kind,
+            restore->region->name + strlen(restore->prefix),
             snapshot_format_time(snapshot_reader_header(restore->part->reader)->cut_utc_ns, when));
     if (live.exists)
-        fprintf(stderr, "A program has created a new one since. Its %s are added to the restored one, and get new numbers.\n", restore->items);
+        fprintf(stderr,
+                "A program has created a new one since. Its %s are added to the restored one, and get new numbers.\n",
+                restore->items);
     fprintf(stderr, "Are you sure? [y/N] ");
     return cli_is_agreed() ? CLI_DONE : cli_quit(restore->cli, CLI_FAILED, "nothing was changed");
 }
@@ -434,7 +484,8 @@ static enum cli_exit report(struct restore *restore)
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     struct live_region live;
     if (!restore->cli->json) {
-        printf("restored %s of region %s as of %s", units_format_bytes(old->bytes, size), old->name, snapshot_format_time(cut_utc_ns, when));
+        printf("restored %s of region %s as of %s", units_format_bytes(old->bytes, size), old->name,
+               snapshot_format_time(cut_utc_ns, when));
         if (restore->moved)
             printf(", and added the %s of the newer %s: %" PRIu64, restore->items, restore->kind, restore->moved);
         printf("\n");
@@ -443,15 +494,24 @@ static enum cli_exit report(struct restore *restore)
     enum cli_exit code = restore_find_live(restore->cli, restore->part->grid, old->name, &live);
     if (code != CLI_DONE)
         return code;
-    return cli_json_done(restore->cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:b, s:o}", "file", output_json_text(restore->part->name), "cut_utc_ns",
-                                                             output_json_number(cut_utc_ns), "address", output_json_number(live.info.address), "bytes",
-                                                             output_json_number(old->bytes), "at_once", true, "merged", output_json_number(restore->moved))));
+    return cli_json_done(
+        restore->cli,
+        output_json(json_pack("{s:o, s:o, s:o, s:o, s:b, s:o}", "file", output_json_text(restore->part->name),
+                              "cut_utc_ns", output_json_number(cut_utc_ns), "address",
+                              output_json_number(live.info.address), "bytes", output_json_number(old->bytes), "at_once",
+                              true, "merged", output_json_number(restore->moved))));
 }
 
-enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region, const struct dict *header)
+enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part *part,
+                               const struct mcomp_region_info *region, const struct dict *header)
 {
-    struct restore restore = {.cli = cli, .part = part, .region = region, .is_log = header->is_log, .kind = header->is_log ? "log" : "queue",
-                              .prefix = header->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX, .items = header->is_log ? "entries" : "jobs"};
+    struct restore restore = {.cli = cli,
+                              .part = part,
+                              .region = region,
+                              .is_log = header->is_log,
+                              .kind = header->is_log ? "log" : "queue",
+                              .prefix = header->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX,
+                              .items = header->is_log ? "entries" : "jobs"};
     struct live_region live, retired;
     restore_temporary_name(restore.staging, restore.prefix, "restoring", header->id);
     restore_temporary_name(restore.retired, "", "replaced", header->id);

@@ -27,8 +27,10 @@ static bool is_queue_or_log(const struct mcomp_region_info *info)
     return starts_with(info->name, REGION_JOBS_PREFIX) || starts_with(info->name, REGION_LOG_PREFIX);
 }
 
-/** Sets *dropped if the region no longer exists. Fails if the live region is too small, or holds a queue or log that raw bytes would overwrite. */
-static enum cli_exit check_live_region(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool *dropped)
+/** Sets *dropped if the region no longer exists. Fails if the live region is too small, or holds a queue or log that
+ *  raw bytes would overwrite. */
+static enum cli_exit check_live_region(const struct cli *cli, const struct restore_part *part,
+                                       const struct mcomp_region_info *info, bool *dropped)
 {
     struct mcomp_region *region = NULL;
     struct live_region live = {.header_status = MCOMP_NOT_FOUND};
@@ -40,12 +42,17 @@ static enum cli_exit check_live_region(const struct cli *cli, const struct resto
     if (status != MCOMP_OK)
         return *dropped ? CLI_DONE : cli_fail(cli, &error, false);
     if (live_bytes < info->bytes && part->length == ARG_ALL)
-        return cli_quit(cli, CLI_FAILED, "region %s has %" PRIu64 " bytes now, and had %" PRIu64 ": run 'mcomp region grow %s %" PRIu64 "' or drop it first, "
-                        "or give a length", info->name, live_bytes, info->bytes, info->name, info->bytes);
+        return cli_quit(cli, CLI_FAILED,
+                        "region %s has %" PRIu64 " bytes now, and had %" PRIu64 ": run 'mcomp region grow %s %" PRIu64
+                        "' or drop it first, "
+                        "or give a length",
+                        info->name, live_bytes, info->bytes, info->name, info->bytes);
     enum cli_exit code = is_queue_or_log(info) ? restore_find_live(cli, part->grid, info->name, &live) : CLI_DONE;
     if (live.header_status == MCOMP_OK)
-        return cli_quit(cli, CLI_FAILED, "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",
-                        info->name);
+        return cli_quit(
+            cli, CLI_FAILED,
+            "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",
+            info->name);
     return code;
 }
 
@@ -57,13 +64,16 @@ static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, 
                                                  .dimensions = info->dimensions,
                                                  .or_open = 1};
     struct mcomp_error error;
-    enum mcomp_status status = mcomp_region_create(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error);
+    enum mcomp_status status =
+        mcomp_region_create(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** Resolves the destination address. `info` is the region in the snapshot, or NULL. A dropped region is recreated only if `confirmed` is set. */
-static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool confirmed,
-                                 struct arg_place *to, uint64_t length)
+/** Resolves the destination address. `info` is the region in the snapshot, or NULL. A dropped region is recreated only
+ *  if `confirmed` is set. */
+static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part,
+                                 const struct mcomp_region_info *info, bool confirmed, struct arg_place *to,
+                                 uint64_t length)
 {
     bool dropped = false;
     enum cli_exit code = info ? check_live_region(cli, part, info, &dropped) : CLI_DONE;
@@ -80,7 +90,8 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
 /* ---- bytes ---- */
 
 /** Restores raw bytes. `info` is the region in the snapshot, or NULL for an address range. */
-static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
+static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part,
+                                   const struct mcomp_region_info *info)
 {
     struct arg_place from = part->location, to;
     uint64_t length = part->length;
@@ -102,39 +113,48 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
-    code = find_target(cli, part, info, true, &to, length); /* The region may have been created or dropped during the prompt. */
+    /* The region may have been created or dropped during the prompt. */
+    code = find_target(cli, part, info, true, &to, length);
     if (code == CLI_DONE)
         code = info ? restore_copy_to_region(cli, part, from.address, info->name, from.address - info->address, length)
                     : restore_copy(cli, part, from.address, to.address, length);
     if (code != CLI_DONE)
         return code;
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:b}", "file", output_json_text(part->name), "cut_utc_ns",
-                                                        output_json_number(snapshot_reader_header(part->reader)->cut_utc_ns), "address",
-                                                        output_json_number(to.address), "bytes", output_json_number(length), "at_once", is_atomic)));
+        return cli_json_done(
+            cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:b}", "file", output_json_text(part->name), "cut_utc_ns",
+                                       output_json_number(snapshot_reader_header(part->reader)->cut_utc_ns), "address",
+                                       output_json_number(to.address), "bytes", output_json_number(length), "at_once",
+                                       is_atomic)));
     printf("restored %s %s as of %s%s\n", size, what, when, is_atomic ? "" : ", in pieces");
     return CLI_DONE;
 }
 
 /* ---- dispatch by region kind ---- */
 
-static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
+static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct restore_part *part,
+                                          const struct mcomp_region_info *info)
 {
     uint8_t bytes[DICT_HEADER_BYTES] = {0};
     struct dict header;
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
-        return cli_quit(cli, CLI_USAGE, "a queue or a log can only be restored as a whole: leave out the offset and the length");
-    if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes, bytes, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE,
+                        "a queue or a log can only be restored as a whole: leave out the offset and the length");
+    if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes,
+                             bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     bool is_log = starts_with(info->name, REGION_LOG_PREFIX);
-    if (dict_parse_header(bytes, info->bytes, &header, &err) == MCOMP_OK && (is_log ? header.is_log : header.attempts > 0))
+    if (dict_parse_header(bytes, info->bytes, &header, &err) == MCOMP_OK &&
+        (is_log ? header.is_log : header.attempts > 0))
         return restore_jobs_log(cli, part, info, &header);
     return restore_bytes(cli, part, info); /* The region holds application data despite its name. */
 }
 
-/** Refuses to restore into a suspect region, which its users could not reach, and from one that was never trusted, which may hold another user's data. */
-static enum cli_exit check_suspects(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
+/** Refuses to restore into a suspect region, which its users could not reach, and from one that was never trusted,
+ *  which may hold another user's data. */
+static enum cli_exit check_suspects(const struct cli *cli, const struct restore_part *part,
+                                    const struct mcomp_region_info *info)
 {
     struct region_directory old, live = {0};
     struct mcomp_error error;
@@ -143,18 +163,24 @@ static enum cli_exit check_suspects(const struct cli *cli, const struct restore_
         return cli_fail_err(cli, &err);
     bool was_suspect = suspects_include(&old, info->name);
     region_directory_free(&old);
-    enum mcomp_status status = region_load_directory(&(struct region_call){.grid = part->grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}, &live);
+    enum mcomp_status status = region_load_directory(
+        &(struct region_call){.grid = part->grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}, &live);
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
         return cli_fail(cli, &error, false);
     const struct region_entry *now = region_find(&live, info->name);
-    bool is_suspect = suspects_include(&live, info->name), is_same = now && now->info.id == info->id && now->info.created_ns == info->created_ns;
+    bool is_suspect = suspects_include(&live, info->name),
+         is_same = now && now->info.id == info->id && now->info.created_ns == info->created_ns;
     region_directory_free(&live);
     if (is_suspect)
-        return cli_quit(cli, CLI_FAILED, "%s is suspect, so its users could not reach the restored data: run 'mcomp region drop %s' first", info->name,
-                        info->name);
+        return cli_quit(
+            cli, CLI_FAILED,
+            "%s is suspect, so its users could not reach the restored data: run 'mcomp region drop %s' first",
+            info->name, info->name);
     if (was_suspect && !is_same)
-        return cli_quit(cli, CLI_FAILED, "%s was suspect in this snapshot, and may hold another user's data: choose a snapshot from before the recovery",
-                        info->name);
+        return cli_quit(
+            cli, CLI_FAILED,
+            "%s was suspect in this snapshot, and may hold another user's data: choose a snapshot from before the recovery",
+            info->name);
     return CLI_DONE;
 }
 
@@ -169,7 +195,10 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
     if (place_find_snapshot_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (region_part_number(&info, base_name))
-        return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which can only be restored as a whole: restore %s", name, base_name);
+        return cli_quit(
+            cli, CLI_FAILED,
+            "%s is a part of a dictionary on several nodes, which can only be restored as a whole: restore %s", name,
+            base_name);
     enum cli_exit code = check_suspects(cli, part, &info);
     if (code != CLI_DONE)
         return code;

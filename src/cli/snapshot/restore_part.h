@@ -14,13 +14,15 @@ struct restore_part {
     const char *name;               /* Display name of the snapshot. */
     const char *argument;           /* The snapshot argument as given: a path, "newest" or @TIME. */
     struct arg_place location;
-    uint64_t length;                /* ARG_ALL means up to the end of the region or grid. */
-    bool yes;                       /* Skip the confirmation prompt. */
-    const struct quota_report *users; /* Borrowed. For an address range, the users with patterns (see restore_owners.h). */
+    uint64_t length; /* ARG_ALL means up to the end of the region or grid. */
+    bool yes;        /* Skip the confirmation prompt. */
+    /* Borrowed. For an address range, the users with patterns (see restore_owners.h). */
+    const struct quota_report *users;
 };
 
-/** Restores an address range or a named region, recreating the region if it was dropped, and prints the outcome. Up to max_message bytes
- *  are written atomically, and larger ranges in pieces. A dictionary is restored entry by entry (see restore_dict.h). */
+/** Restores an address range or a named region, recreating the region if it was dropped, and prints the outcome. Up to
+ *  max_message bytes are written atomically, and larger ranges in pieces. A dictionary is restored entry by entry (see
+ *  restore_dict.h). */
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The configuration for commands that talk to snapshot processes. Their addresses come from mcomp.cfg, or else from a node. */
+/** The configuration for commands that talk to snapshot processes. Their addresses come from mcomp.cfg, or else from a
+ *  node. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,7 +12,8 @@
 /** Returns true if the nodes of the connection string respond, and belong to another grid than `file`. */
 static bool is_other_grid(const struct cli *cli, const struct config *file)
 {
-    const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION, .timeout_ms = cli_timeout_ms(cli),
+    const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION,
+                                          .timeout_ms = cli_timeout_ms(cli),
                                           .connect_timeout_ms = cli->url.connect_timeout_ms};
     struct config found;
     struct err err;
@@ -20,14 +22,15 @@ static bool is_other_grid(const struct cli *cli, const struct config *file)
         return strcmp(cli->url.grid, file->grid) != 0;
     if (discover_config(&cli->url, &options, &text, NULL) != MCOMP_OK)
         return false;
-    bool differs = config_parse_client(&found, "the grid", text, strlen(text), &err) == MCOMP_OK && strcmp(found.grid, file->grid) != 0;
+    bool differs = config_parse_client(&found, "the grid", text, strlen(text), &err) == MCOMP_OK &&
+                   strcmp(found.grid, file->grid) != 0;
     config_free(&found);
     free(text);
     return differs;
 }
 
-/** Loads the default file in place of MCOMP_URL, unless that leads to another grid. The file also works while the servers are down, with old servers, and
- *  with forwarded ports. Returns true if it was loaded. */
+/** Loads the default file in place of MCOMP_URL, unless that leads to another grid. The file also works while the
+ *  servers are down, with old servers, and with forwarded ports. Returns true if it was loaded. */
 static bool load_file_for_variable(const struct cli *cli, struct config *config)
 {
     struct err err;

@@ -10,7 +10,8 @@
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
 
-#define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1) /* Length of a snapshot name after the grid name. */
+/* Length of a snapshot name after the grid name. */
+#define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1)
 
 /** Returns true if `text` has the form of a snapshot name, for any grid. */
 static bool is_snapshot_name(const char *text)
@@ -23,14 +24,15 @@ static bool is_snapshot_name(const char *text)
     return snapshot_is_name(text, grid);
 }
 
-static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text, const struct snapshot_part *part,
-                               struct snapshot_argument *argument, struct err *err)
+static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text,
+                               const struct snapshot_part *part, struct snapshot_argument *argument, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     struct fetched_file file;
     if (text[0] != '@' && strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid))
-        return err_set(err, MCOMP_NOT_FOUND, "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them", text_quote(text, quoted),
-                       config->grid);
+        return err_set(err, MCOMP_NOT_FOUND,
+                       "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them",
+                       text_quote(text, quoted), config->grid);
     enum mcomp_status status = file_fetch(cli, config, text, part, &file, err);
     if (status != MCOMP_OK)
         return status;
@@ -41,7 +43,8 @@ static enum mcomp_status fetch(const struct cli *cli, const struct config *confi
     return MCOMP_OK;
 }
 
-static enum cli_exit open_remote(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
+static enum cli_exit open_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
+                                 struct snapshot_argument *argument)
 {
     struct config config;
     struct err err;
@@ -60,7 +63,8 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
-static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
+static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
+                                          struct snapshot_argument *argument)
 {
     if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
         return open_remote(cli, text, part, argument);
@@ -81,8 +85,8 @@ enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *t
     return open_remote(cli, text, NULL, argument);
 }
 
-enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument,
-                                            struct snapshot_reader **reader)
+enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part,
+                                            struct snapshot_argument *argument, struct snapshot_reader **reader)
 {
     struct err err;
     enum cli_exit code = open_local_or_remote(cli, text, part, argument);
@@ -97,7 +101,8 @@ enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *t
     return code;
 }
 
-enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument, const struct err *err)
+enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument,
+                                     const struct err *err)
 {
     const char *at = argument->fd >= 0 ? strstr(err->text, argument->path) : NULL;
     if (!at)

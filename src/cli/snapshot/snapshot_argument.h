@@ -8,30 +8,37 @@
 #include "cli/cli.h"
 #include "cli/snapshot/snapshot_part.h"
 
-#define SNAPSHOT_ARGUMENT_HELP "a snapshot file; or the name of one that a node has,\n'newest', or a time: @16:44:10, @-5min"
+#define SNAPSHOT_ARGUMENT_HELP \
+    "a snapshot file; or the name of one that a node has,\n'newest', or a time: @16:44:10, @-5min"
 
 struct snapshot_argument {
-    char path[PATH_MAX]; /* Path for reading the snapshot. Valid until it is closed. */
-    char name[PATH_MAX]; /* Display name. */
-    int fd;              /* The fetched file, owned, or -1 for a local file. */
+    char path[PATH_MAX];           /* Path for reading the snapshot. Valid until it is closed. */
+    char name[PATH_MAX];           /* Display name. */
+    int fd;                        /* The fetched file, owned, or -1 for a local file. */
     struct snapshot_ranges ranges; /* Address ranges that the file contains, if it was fetched. */
 };
 
-/** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name or @TIME (past_time.h) is fetched from the grid
- *  (file_fetch.h). Anything else is treated as a path, which will fail when it is opened.
+/** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name or @TIME (past_time.h) is
+ *  fetched from the grid (file_fetch.h). Anything else is treated as a path, which will fail when it is opened.
  *  Reports any error. On CLI_DONE, the caller must call snapshot_argument_close(). */
-MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, struct snapshot_argument *argument);
+MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text,
+                                                struct snapshot_argument *argument);
 
 /** Like snapshot_argument_open(), but always fetches from the grid. */
-MUST_CHECK enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument);
+MUST_CHECK enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text,
+                                                       struct snapshot_argument *argument);
 
-/** Like snapshot_argument_open(), but fetches only what is needed to read `part` (everything if NULL), and opens *reader, which rejects
- *  addresses that were not fetched. On CLI_DONE, the caller must close the reader and then the argument. */
-MUST_CHECK enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part,
-                                                       struct snapshot_argument *argument, struct snapshot_reader **reader);
+/** Like snapshot_argument_open(), but fetches only what is needed to read `part` (everything if NULL), and opens
+ *  *reader, which rejects addresses that were not fetched. On CLI_DONE, the caller must close the reader and then the
+ *  argument. */
+MUST_CHECK enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text,
+                                                       const struct snapshot_part *part,
+                                                       struct snapshot_argument *argument,
+                                                       struct snapshot_reader **reader);
 
 /** Like cli_fail_err(), but replaces the temporary path in the message with the snapshot's display name. */
-enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument, const struct err *err);
+enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument,
+                                     const struct err *err);
 
 void snapshot_argument_close(struct snapshot_argument *argument);
 

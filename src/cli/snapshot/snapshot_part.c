@@ -6,7 +6,8 @@
 
 #include "core/regions/directory.h"
 
-#define DIRECTORY_BYTES ((uint64_t)REGION_SLOTS_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* Size of a default region directory. */
+/* Size of a default region directory. */
+#define DIRECTORY_BYTES ((uint64_t)REGION_SLOTS_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES)
 
 struct lookup {
     struct snapshot_reader *excerpt;
@@ -15,19 +16,22 @@ struct lookup {
 };
 
 /** Adds the range of `length` bytes at `offset` within [base, base + size). Does nothing if it does not fit. */
-static void add_range_if_inside(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset, uint64_t length)
+static void add_range_if_inside(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset,
+                                uint64_t length)
 {
     if (offset < size && (length == ARG_ALL || length <= size - offset))
         snapshot_ranges_add(ranges, base + offset, base + (length == ARG_ALL ? size : offset + length));
 }
 
-void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, uint64_t initial_bytes, struct snapshot_ranges *ranges)
+void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, uint64_t initial_bytes,
+                                  struct snapshot_ranges *ranges)
 {
     ranges->count = 0;
     if (!part->location.region)
         add_range_if_inside(ranges, 0, grid_bytes, part->location.address, part->length);
     if (ranges->count == 0 || part->with_directory)
-        snapshot_ranges_add(ranges, initial_bytes > DIRECTORY_BYTES ? initial_bytes - DIRECTORY_BYTES : 0, initial_bytes);
+        snapshot_ranges_add(ranges, initial_bytes > DIRECTORY_BYTES ? initial_bytes - DIRECTORY_BYTES : 0,
+                            initial_bytes);
 }
 
 static enum mcomp_status read_directory(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -39,7 +43,8 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
     return snapshot_reader_read(lookup->excerpt, address, length, bytes, err);
 }
 
-static void add_regions(const struct snapshot_part *part, const struct region_directory *directory, struct snapshot_ranges *needed)
+static void add_regions(const struct snapshot_part *part, const struct region_directory *directory,
+                        struct snapshot_ranges *needed)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->location.region, "+"), part->location.region);
@@ -49,20 +54,26 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
             continue;
         if (region_names_are_equal(info->name, name))
             add_range_if_inside(needed, info->address, info->bytes, part->location.address, part->length);
-        else if (part->whole_structure && region_part_number(info, base_name) && region_names_are_equal(base_name, name))
+        else if (part->whole_structure && region_part_number(info, base_name) &&
+                 region_names_are_equal(base_name, name))
             add_range_if_inside(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }
 
-bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges)
+bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt,
+                                 struct snapshot_ranges *ranges)
 {
     struct lookup lookup = {.excerpt = excerpt, .fetched = ranges};
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(excerpt);
-    const struct region_source source = {.grid_bytes = snapshot_initial_nodes(header) * header->segment_size, .segment_bytes = header->segment_size,
-                                         .atomic_bytes = UINT64_MAX, .read = read_directory, .self = &lookup};
+    const struct region_source source = {.grid_bytes = snapshot_initial_nodes(header) * header->segment_size,
+                                         .segment_bytes = header->segment_size,
+                                         .atomic_bytes = UINT64_MAX,
+                                         .read = read_directory,
+                                         .self = &lookup};
     struct region_directory directory;
     struct err ignored;
-    if ((part->location.region || part->with_directory) && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
+    if ((part->location.region || part->with_directory) &&
+        region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
         if (part->location.region)
             add_regions(part, &directory, &lookup.needed);
         region_directory_free(&directory);

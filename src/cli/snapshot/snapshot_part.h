@@ -14,12 +14,15 @@ struct snapshot_part {
     bool with_directory;  /* Include the region directory even for an address range. */
 };
 
-/** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region. The result is never empty.
- *  `grid_bytes` covers all nodes, and `initial_bytes` those up to the directory. */
-void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, uint64_t initial_bytes, struct snapshot_ranges *ranges);
+/** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region.
+ *  The result is never empty. `grid_bytes` covers all nodes, and `initial_bytes` those up to the directory. */
+void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, uint64_t initial_bytes,
+                                  struct snapshot_ranges *ranges);
 
-/** Looks up the part in `excerpt`, which contains the addresses in *ranges. If more addresses are needed, adds them to *ranges and returns
- *  true. Returns false if the part does not exist, which place_resolve_in_snapshot() reports later. */
-bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges);
+/** Looks up the part in `excerpt`, which contains the addresses in *ranges. If more addresses are needed, adds them to
+ *  *ranges and returns true. Returns false if the part does not exist, which place_resolve_in_snapshot() reports
+ *  later. */
+bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt,
+                                 struct snapshot_ranges *ranges);
 
 #endif

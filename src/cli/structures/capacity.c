@@ -12,7 +12,8 @@
 
 #define FREE_PERCENT_MIN 20u /* as in the alert McompGridNearlyFull */
 #define SEARCH_STEP_BYTES (UINT64_C(64) << 20)
-#define SEARCH_MAX_NS UINT64_C(500000000) /* the web page runs these checks again and again, so they must not read whole nodes */
+/* the web page runs these checks again and again, so they must not read whole nodes */
+#define SEARCH_MAX_NS UINT64_C(500000000)
 
 static uint32_t count_initial_nodes(const struct region_directory *directory)
 {
@@ -22,10 +23,12 @@ static uint32_t count_initial_nodes(const struct region_directory *directory)
 /** Returns the number of nodes that structures may migrate to. */
 static uint32_t count_usable_nodes(const struct capacity *capacity)
 {
-    return count_initial_nodes(capacity->directory) + (capacity->mode == CONFIG_MIGRATION_FULL ? capacity->directory->added_nodes : 0);
+    return count_initial_nodes(capacity->directory) +
+           (capacity->mode == CONFIG_MIGRATION_FULL ? capacity->directory->added_nodes : 0);
 }
 
-/** Finds the first range in [gap->to, end) that belongs to no region, and stores it in *gap. Returns false if there is none. */
+/** Finds the first range in [gap->to, end) that belongs to no region, and stores it in *gap. Returns false if there is
+ *  none. */
 static bool next_gap(const struct region_directory *directory, uint64_t end, struct region_span *gap)
 {
     *gap = (struct region_span){gap->to, end};
@@ -50,7 +53,8 @@ static bool is_directory_current(const struct capacity *capacity)
     return is_same;
 }
 
-/** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up once all searches together have taken SEARCH_MAX_NS. */
+/** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up once all searches together
+ *  have taken SEARCH_MAX_NS. */
 static bool find_raw_data(struct capacity *capacity, uint32_t node, uint64_t *address)
 {
     const struct region_span area = region_node_area(capacity->directory, node);
@@ -92,7 +96,8 @@ bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerat
 
 bool capacity_allows_growth(const struct capacity *capacity, const struct region_entry *entry, uint64_t bytes)
 {
-    return capacity->mode != CONFIG_MIGRATION_FULL || bytes <= region_growth_allowance(capacity->directory, entry, count_usable_nodes(capacity));
+    return capacity->mode != CONFIG_MIGRATION_FULL ||
+           bytes <= region_growth_allowance(capacity->directory, entry, count_usable_nodes(capacity));
 }
 
 static uint64_t sum_free_bytes(const struct capacity *capacity)
@@ -105,15 +110,18 @@ static uint64_t sum_free_bytes(const struct capacity *capacity)
 
 bool capacity_is_short(const struct capacity *capacity)
 {
-    return sum_free_bytes(capacity) < count_usable_nodes(capacity) * capacity->directory->segment_bytes / 100 * FREE_PERCENT_MIN;
+    return sum_free_bytes(capacity) <
+           count_usable_nodes(capacity) * capacity->directory->segment_bytes / 100 * FREE_PERCENT_MIN;
 }
 
-/** Returns the first added node that has no regions, or MCOMP_NO_NODE. Searches the empty ones for raw data if structures may migrate to them. */
+/** Returns the first added node that has no regions, or MCOMP_NO_NODE. Searches the empty ones for raw data if
+ *  structures may migrate to them. */
 static uint32_t find_empty_added_node(struct capacity *capacity)
 {
     const struct region_directory *directory = capacity->directory;
     uint32_t first = MCOMP_NO_NODE;
-    for (uint32_t node = count_initial_nodes(directory); node < count_initial_nodes(directory) + directory->added_nodes; node++) {
+    for (uint32_t node = count_initial_nodes(directory); node < count_initial_nodes(directory) + directory->added_nodes;
+         node++) {
         const struct region_span area = region_node_area(directory, node);
         if (region_free_bytes(directory, node) < area.to - area.from)
             continue;
@@ -127,13 +135,16 @@ static uint32_t find_empty_added_node(struct capacity *capacity)
 static void report_free_memory(const struct capacity *capacity, structure_report_fn *report, void *arg)
 {
     char text[ERR_TEXT_BYTES], free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES];
-    uint64_t free_bytes = sum_free_bytes(capacity), total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
+    uint64_t free_bytes = sum_free_bytes(capacity),
+             total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
     bool is_short = capacity_is_short(capacity);
-    snprintf(text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
-             units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
-             !is_short                                 ? ""
-             : capacity->mode == CONFIG_MIGRATION_FULL ? ": add a node with an added_node section in mcomp.cfg, or drop regions"
-                                                       : ": add a node with an added_node section in mcomp.cfg and set migration = \"full\", or drop regions");
+    snprintf(
+        text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
+        units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
+        !is_short ? ""
+        : capacity->mode == CONFIG_MIGRATION_FULL
+            ? ": add a node with an added_node section in mcomp.cfg, or drop regions"
+            : ": add a node with an added_node section in mcomp.cfg and set migration = \"full\", or drop regions");
     report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
 }
 
@@ -141,14 +152,18 @@ static void report_free_memory(const struct capacity *capacity, structure_report
 static void check_placeholder(const struct capacity *capacity, structure_report_fn *report, void *arg)
 {
     const struct region_directory *directory = capacity->directory;
-    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES, count_initial_nodes(directory) - 1};
+    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES,
+                                     count_initial_nodes(directory) - 1};
     char text[ERR_TEXT_BYTES];
     uint64_t address;
-    if (!directory->added_nodes || region_find_placeholder(directory) || region_choose_address(directory, &spec, NULL, 0, &address))
+    if (!directory->added_nodes || region_find_placeholder(directory) ||
+        region_choose_address(directory, &spec, NULL, 0, &address))
         return;
-    snprintf(text, sizeof text, "added nodes cannot be used until node %" PRIu32 " has %u free bytes for the region %s: save one of that node's regions or "
-             "dictionaries to a file, drop it, create it again on an added node, and load the file", spec.node, REGION_PLACEHOLDER_BYTES,
-             REGION_PLACEHOLDER_NAME);
+    snprintf(text, sizeof text,
+             "added nodes cannot be used until node %" PRIu32
+             " has %u free bytes for the region %s: save one of that node's regions or "
+             "dictionaries to a file, drop it, create it again on an added node, and load the file",
+             spec.node, REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_NAME);
     report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
 }
 
@@ -160,7 +175,8 @@ static uint64_t measure_unnamed_structure(const struct capacity *capacity, uint3
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct err ignored;
-    if (!next_gap(capacity->directory, region_node_area(capacity->directory, node).to, &gap) || gap.to - address < sizeof header ||
+    if (!next_gap(capacity->directory, region_node_area(capacity->directory, node).to, &gap) ||
+        gap.to - address < sizeof header ||
         mcomp_read(call->grid, address, header, sizeof header, call->timeout_ms, call->error) != MCOMP_OK ||
         dict_parse_header(header, gap.to - address, &dict, &ignored) != MCOMP_OK)
         return 0;
@@ -172,13 +188,21 @@ static void report_raw_data(const struct capacity *capacity, uint32_t node, stru
     char text[ERR_TEXT_BYTES];
     uint64_t address = capacity->node[node].raw_address, bytes = measure_unnamed_structure(capacity, node, address);
     if (bytes)
-        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has a dictionary, queue or log that lost its name: "
-                 "name it with 'mcomp region create unnamed %" PRIu64 " --at 0x%" PRIx64 "', and free its memory with 'mcomp region drop --erase unnamed' "
-                 "if nobody needs its data", node, bytes, address);
+        snprintf(text, sizeof text,
+                 "only small structures can migrate to node %" PRIu32
+                 ", because it has a dictionary, queue or log that lost its name: "
+                 "name it with 'mcomp region create unnamed %" PRIu64 " --at 0x%" PRIx64
+                 "', and free its memory with 'mcomp region drop --erase unnamed' "
+                 "if nobody needs its data",
+                 node, bytes, address);
     else
-        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": "
-                 "name all memory that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'; 'mcomp region drop --erase NAME' "
-                 "then frees what nobody needs", node, address);
+        snprintf(
+            text, sizeof text,
+            "only small structures can migrate to node %" PRIu32
+            ", because it has data outside all regions, first at 0x%" PRIx64 ": "
+            "name all memory that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'; 'mcomp region drop --erase NAME' "
+            "then frees what nobody needs",
+            node, address);
     report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
 }
 
@@ -189,8 +213,11 @@ void capacity_check(struct capacity *capacity, bool has_refused, structure_repor
     check_placeholder(capacity, report, arg);
     uint32_t empty = find_empty_added_node(capacity);
     if (empty != MCOMP_NO_NODE && capacity->mode != CONFIG_MIGRATION_FULL) {
-        snprintf(text, sizeof text, "added node %" PRIu32 " is empty: to let dictionaries, queues and logs move there, upgrade all programs to mcomp 0.4, set "
-                 "migration = \"full\" in mcomp.cfg, and restart the servers one at a time", empty);
+        snprintf(text, sizeof text,
+                 "added node %" PRIu32
+                 " is empty: to let dictionaries, queues and logs move there, upgrade all programs to mcomp 0.4, set "
+                 "migration = \"full\" in mcomp.cfg, and restart the servers one at a time",
+                 empty);
         report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
     for (uint32_t node = 0; node < count_usable_nodes(capacity); node++)

@@ -19,14 +19,20 @@ struct key_settings {
     bool as_list, keys_only;
 };
 
-#define IF_VERSION_OPTION(settings) \
-    {.name = "if-version", .kind = ARG_TEXT, .value = "N", .offset = offsetof(struct settings, version), \
+#define IF_VERSION_OPTION(settings)                \
+    {.name = "if-version",                         \
+     .kind = ARG_TEXT,                             \
+     .value = "N",                                 \
+     .offset = offsetof(struct settings, version), \
      .help = "exit with 3 unless the key has this version, as\n'mcomp dict entry' prints it; 0 = it must be absent"}
 
 static const struct arg_spec name_operands[] = {DICTIONARY_NAME_OPERAND(key_settings)};
 static const struct arg_spec keys_operands[] = {
     DICTIONARY_NAME_OPERAND(key_settings),
-    {.name = "KEY...", .kind = ARG_LIST, .offset = offsetof(struct key_settings, keys), .help = "the keys, each 1 to 1024 bytes"},
+    {.name = "KEY...",
+     .kind = ARG_LIST,
+     .offset = offsetof(struct key_settings, keys),
+     .help = "the keys, each 1 to 1024 bytes"},
 };
 
 static struct mcomp_key key_from_text(const char *text)
@@ -51,14 +57,17 @@ static bool parse_version(const struct cli *cli, const char *text, uint64_t *ver
 }
 
 /** Like dictionary_report_result(), for a change with --if-version. */
-static enum cli_exit report_version_result(const struct cli *cli, const char *name, const char *key, const struct mcomp_error *error, enum mcomp_status status)
+static enum cli_exit report_version_result(const struct cli *cli, const char *name, const char *key,
+                                           const struct mcomp_error *error, enum mcomp_status status)
 {
     enum cli_exit code = dictionary_report_result(cli, name, key, error, status);
     return status == MCOMP_ABORTED ? CLI_COMPARE_FAILED : code;
 }
 
-/** Prints an entry on a line, or only its key if the value has type NONE. `left_ms` is for --json, and may be NULL. Returns false on failure. */
-static bool print_line(const struct cli *cli, struct mcomp_key key, const struct mcomp_value *value, const uint64_t *left_ms)
+/** Prints an entry on a line, or only its key if the value has type NONE. `left_ms` is for --json, and may be NULL.
+ *  Returns false on failure. */
+static bool print_line(const struct cli *cli, struct mcomp_key key, const struct mcomp_value *value,
+                       const uint64_t *left_ms)
 {
     const bool has_value = value->type != MCOMP_VALUE_NONE;
     size_t bytes = 0;
@@ -66,8 +75,10 @@ static bool print_line(const struct cli *cli, struct mcomp_key key, const struct
     bool printed = text || !has_value;
     if (printed && cli->json) {
         printed = output_json_line(json_pack("{s:o, s:s*, s:o*, s:o*}", "key", output_json_bytes(key.data, key.bytes),
-                                             "type", has_value ? value_type_name(value) : NULL, "value", has_value ? output_json_bytes(text, bytes) : NULL,
-                                             "left_ms", left_ms ? output_json_number(*left_ms) : NULL), stdout);
+                                             "type", has_value ? value_type_name(value) : NULL, "value",
+                                             has_value ? output_json_bytes(text, bytes) : NULL, "left_ms",
+                                             left_ms ? output_json_number(*left_ms) : NULL),
+                                   stdout);
     } else if (printed) {
         value_put_escaped(key.data, key.bytes);
         if (has_value) {
@@ -86,7 +97,8 @@ static enum cli_exit get_one(const struct cli *cli, struct mcomp_dict *dict, con
 {
     struct mcomp_value value = {0};
     struct mcomp_error error;
-    enum cli_exit code = dictionary_report_result(cli, name, key, &error, mcomp_dict_get(dict, key, strlen(key), &value, cli_timeout_ms(cli), &error));
+    enum cli_exit code = dictionary_report_result(
+        cli, name, key, &error, mcomp_dict_get(dict, key, strlen(key), &value, cli_timeout_ms(cli), &error));
     if (code == CLI_DONE)
         code = value_print(cli, &value);
     mcomp_value_free(&value);
@@ -99,7 +111,8 @@ static enum cli_exit get_many(const struct cli *cli, struct mcomp_dict *dict, co
     struct mcomp_value values[ARG_OPERANDS_MAX] = {0};
     struct mcomp_error error;
     convert_keys(&settings->keys, keys);
-    enum mcomp_status status = mcomp_dict_get_many(dict, keys, values, settings->keys.count, cli_timeout_ms(cli), &error);
+    enum mcomp_status status =
+        mcomp_dict_get_many(dict, keys, values, settings->keys.count, cli_timeout_ms(cli), &error);
     enum cli_exit code = status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
     bool printing = status == MCOMP_OK;
     for (size_t i = 0; i < settings->keys.count; i++) {
@@ -118,13 +131,18 @@ static enum cli_exit run_get(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_dict *dict = NULL;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE)
-        code = settings->keys.count > 1 || settings->as_list ? get_many(cli, dict, settings) : get_one(cli, dict, settings->name, settings->keys.items[0]);
+        code = settings->keys.count > 1 || settings->as_list
+                   ? get_many(cli, dict, settings)
+                   : get_one(cli, dict, settings->name, settings->keys.items[0]);
     mcomp_dict_close(dict);
     return code;
 }
 
 static const struct arg_spec get_options[] = {
-    {.name = "list", .kind = ARG_FLAG, .offset = offsetof(struct key_settings, as_list), .help = "print as for several keys, even if there is only one"},
+    {.name = "list",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct key_settings, as_list),
+     .help = "print as for several keys, even if there is only one"},
 };
 
 const struct command command_dict_get = {
@@ -150,23 +168,48 @@ struct put_settings {
     bool if_absent, if_present, keep_expiry;
 };
 
-#define EXPIRE_OPTION(text) {.name = "expire", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct put_settings, expire_ns), .help = (text)}
-#define IF_PRESENT_OPTION {.name = "if-present", .kind = ARG_FLAG, .offset = offsetof(struct put_settings, if_present), .help = "fail if there is no such key"}
+#define EXPIRE_OPTION(text)                              \
+    {.name = "expire",                                   \
+     .kind = ARG_DURATION,                               \
+     .value = "TIME",                                    \
+     .offset = offsetof(struct put_settings, expire_ns), \
+     .help = (text)}
+#define IF_PRESENT_OPTION                                 \
+    {.name = "if-present",                                \
+     .kind = ARG_FLAG,                                    \
+     .offset = offsetof(struct put_settings, if_present), \
+     .help = "fail if there is no such key"}
 
 static const struct arg_spec put_options[] = {
     EXPIRE_OPTION("remove it after this time: 90s, 12h; default: never"),
-    {.name = "keep-expiry", .kind = ARG_FLAG, .offset = offsetof(struct put_settings, keep_expiry),
+    {.name = "keep-expiry",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct put_settings, keep_expiry),
      .help = "an existing key keeps its expiry, and --expire applies\nonly to a new one"},
-    {.name = "if-absent", .kind = ARG_FLAG, .offset = offsetof(struct put_settings, if_absent), .help = "fail if there is such a key already"},
+    {.name = "if-absent",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct put_settings, if_absent),
+     .help = "fail if there is such a key already"},
     IF_PRESENT_OPTION,
     IF_VERSION_OPTION(put_settings),
-    {.name = "type", .kind = ARG_CHOICE, .value = "text|integer|real|json", .offset = offsetof(struct put_settings, type),
+    {.name = "type",
+     .kind = ARG_CHOICE,
+     .value = "text|integer|real|json",
+     .offset = offsetof(struct put_settings, type),
      .help = "what programs get: default text"},
 };
 static const struct arg_spec put_operands[] = {
-    DICTIONARY_NAME_OPERAND(put_settings), DICTIONARY_KEY_OPERAND(put_settings),
-    {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct put_settings, text), .help = "the value, up to 1 MiB"},
-    {.name = "KEY VALUE...", .kind = ARG_LIST, .optional = true, .offset = offsetof(struct put_settings, more), .help = "further entries"},
+    DICTIONARY_NAME_OPERAND(put_settings),
+    DICTIONARY_KEY_OPERAND(put_settings),
+    {.name = "VALUE",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct put_settings, text),
+     .help = "the value, up to 1 MiB"},
+    {.name = "KEY VALUE...",
+     .kind = ARG_LIST,
+     .optional = true,
+     .offset = offsetof(struct put_settings, more),
+     .help = "further entries"},
 };
 
 /** The parsed arguments of "dict put". */
@@ -181,11 +224,15 @@ static enum cli_exit parse_put(const struct cli *cli, const struct put_settings 
 {
     const int conditions = settings->if_absent + settings->if_present + (settings->version != NULL);
     request->count = 1 + settings->more.count / 2;
-    request->options = (struct mcomp_put_options){
-        .expire_ms = args_ceil_ms(settings->expire_ns), .keep_expiry = settings->keep_expiry, .check_version = settings->version != NULL,
-        .condition = settings->if_absent ? MCOMP_PUT_IF_ABSENT : settings->if_present ? MCOMP_PUT_IF_PRESENT : MCOMP_PUT_ALWAYS};
+    request->options = (struct mcomp_put_options){.expire_ms = args_ceil_ms(settings->expire_ns),
+                                                  .keep_expiry = settings->keep_expiry,
+                                                  .check_version = settings->version != NULL,
+                                                  .condition = settings->if_absent    ? MCOMP_PUT_IF_ABSENT
+                                                               : settings->if_present ? MCOMP_PUT_IF_PRESENT
+                                                                                      : MCOMP_PUT_ALWAYS};
     if (settings->more.count % 2)
-        return cli_quit(cli, CLI_USAGE, "the key '%s' has no VALUE: put quotes around a value with spaces", settings->more.items[settings->more.count - 1]);
+        return cli_quit(cli, CLI_USAGE, "the key '%s' has no VALUE: put quotes around a value with spaces",
+                        settings->more.items[settings->more.count - 1]);
     if (conditions > 1)
         return cli_quit(cli, CLI_USAGE, "give only one of --if-absent, --if-present and --if-version");
     if (request->count > 1 && (conditions || settings->keep_expiry))
@@ -201,15 +248,18 @@ static enum cli_exit parse_put(const struct cli *cli, const struct put_settings 
     return CLI_DONE;
 }
 
-static enum cli_exit put_one(const struct cli *cli, struct mcomp_dict *dict, const struct put_settings *settings, const struct put_request *request)
+static enum cli_exit put_one(const struct cli *cli, struct mcomp_dict *dict, const struct put_settings *settings,
+                             const struct put_request *request)
 {
     struct mcomp_value before = {0};
     struct mcomp_error error;
-    enum mcomp_status status = mcomp_dict_put_with(dict, settings->key, strlen(settings->key), request->values[0], &request->options, &before,
-                                                   cli_timeout_ms(cli), &error);
-    enum cli_exit code = (settings->version ? report_version_result : dictionary_report_result)(cli, settings->name, settings->key, &error, status);
+    enum mcomp_status status = mcomp_dict_put_with(dict, settings->key, strlen(settings->key), request->values[0],
+                                                   &request->options, &before, cli_timeout_ms(cli), &error);
+    enum cli_exit code = (settings->version ? report_version_result : dictionary_report_result)(
+        cli, settings->name, settings->key, &error, status);
     if (code == CLI_DONE && cli->json)
-        code = cli_json_done(cli, output_json(json_pack("{s:b, s:o}", "replaced", before.type != MCOMP_VALUE_NONE, "count", output_json_number(1))));
+        code = cli_json_done(cli, output_json(json_pack("{s:b, s:o}", "replaced", before.type != MCOMP_VALUE_NONE,
+                                                        "count", output_json_number(1))));
     mcomp_value_free(&before);
     return code;
 }
@@ -217,9 +267,11 @@ static enum cli_exit put_one(const struct cli *cli, struct mcomp_dict *dict, con
 static enum cli_exit put_many(const struct cli *cli, struct mcomp_dict *dict, const struct put_request *request)
 {
     struct mcomp_error error;
-    if (mcomp_dict_put_many(dict, request->keys, request->values, request->count, request->options.expire_ms, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (mcomp_dict_put_many(dict, request->keys, request->values, request->count, request->options.expire_ms,
+                            cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:o}", "count", output_json_number(request->count)))) : CLI_DONE;
+    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:o}", "count", output_json_number(request->count))))
+                     : CLI_DONE;
 }
 
 static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
@@ -251,10 +303,16 @@ const struct command command_dict_put = {
     .sessions = 1,
 };
 
-static const struct arg_spec add_options[] = {EXPIRE_OPTION("if the key is new, remove it after this time: 90s"), IF_PRESENT_OPTION};
+static const struct arg_spec add_options[] = {EXPIRE_OPTION("if the key is new, remove it after this time: 90s"),
+                                              IF_PRESENT_OPTION};
 static const struct arg_spec add_operands[] = {
-    DICTIONARY_NAME_OPERAND(put_settings), DICTIONARY_KEY_OPERAND(put_settings),
-    {.name = "NUMBER", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct put_settings, text), .help = "what to add, 5 or -0.5; default 1"},
+    DICTIONARY_NAME_OPERAND(put_settings),
+    DICTIONARY_KEY_OPERAND(put_settings),
+    {.name = "NUMBER",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .offset = offsetof(struct put_settings, text),
+     .help = "what to add, 5 or -0.5; default 1"},
 };
 static const struct put_settings add_defaults = {.text = "1"};
 
@@ -266,19 +324,24 @@ static enum cli_exit run_add(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_value delta = mcomp_integer(0), sum = {0};
     struct mcomp_error error;
     if (settings->if_present && settings->expire_ns)
-        return cli_quit(cli, CLI_USAGE, "--expire applies only to a new key, so it cannot be combined with --if-present");
+        return cli_quit(cli, CLI_USAGE,
+                        "--expire applies only to a new key, so it cannot be combined with --if-present");
     if (!value_parse_integer(settings->text, &delta.integer)) {
         const char *digits = settings->text + (*settings->text == '-' || *settings->text == '+');
         if (*digits && !digits[strspn(digits, "0123456789")])
-            return cli_quit(cli, CLI_USAGE, "'%s' does not fit into 64 bits: to add it as a real, write %s.0", settings->text, settings->text);
+            return cli_quit(cli, CLI_USAGE, "'%s' does not fit into 64 bits: to add it as a real, write %s.0",
+                            settings->text, settings->text);
         delta = mcomp_real(0);
         if (!value_parse_real(settings->text, &delta.real))
             return cli_quit(cli, CLI_USAGE, "'%s' is not a number: use 5 or -0.5", settings->text);
     }
     enum cli_exit code = dictionary_open(cli, grid, settings->name, !settings->if_present, &dict);
     if (code == CLI_DONE) {
-        enum mcomp_status status = settings->if_present ? mcomp_dict_add_if_present(dict, key.data, key.bytes, delta, &sum, cli_timeout_ms(cli), &error) :
-            mcomp_dict_add(dict, key.data, key.bytes, delta, args_ceil_ms(settings->expire_ns), &sum, cli_timeout_ms(cli), &error);
+        enum mcomp_status status =
+            settings->if_present
+                ? mcomp_dict_add_if_present(dict, key.data, key.bytes, delta, &sum, cli_timeout_ms(cli), &error)
+                : mcomp_dict_add(dict, key.data, key.bytes, delta, args_ceil_ms(settings->expire_ns), &sum,
+                                 cli_timeout_ms(cli), &error);
         code = dictionary_report_result(cli, settings->name, settings->key, &error, status);
     }
     if (code == CLI_DONE)
@@ -305,17 +368,23 @@ const struct command command_dict_add = {
 
 /* ---- remove, clear ---- */
 
-static enum cli_exit remove_one(const struct cli *cli, struct mcomp_dict *dict, const struct key_settings *settings, uint64_t version)
+static enum cli_exit remove_one(const struct cli *cli, struct mcomp_dict *dict, const struct key_settings *settings,
+                                uint64_t version)
 {
     const char *key = settings->keys.items[0];
     struct mcomp_error error;
-    enum cli_exit code = settings->version ?
-        report_version_result(cli, settings->name, key, &error, mcomp_dict_remove_if_version(dict, key, strlen(key), version, cli_timeout_ms(cli), &error)) :
-        dictionary_report_result(cli, settings->name, key, &error, mcomp_dict_remove(dict, key, strlen(key), NULL, cli_timeout_ms(cli), &error));
+    enum cli_exit code =
+        settings->version
+            ? report_version_result(
+                  cli, settings->name, key, &error,
+                  mcomp_dict_remove_if_version(dict, key, strlen(key), version, cli_timeout_ms(cli), &error))
+            : dictionary_report_result(cli, settings->name, key, &error,
+                                       mcomp_dict_remove(dict, key, strlen(key), NULL, cli_timeout_ms(cli), &error));
     if (code != CLI_DONE || !cli->json)
         return code;
     const bool existed = !settings->version || version != 0;
-    return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "removed", output_json_text(key), "count", output_json_number(existed))));
+    return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "removed", output_json_text(key), "count",
+                                                    output_json_number(existed))));
 }
 
 static enum cli_exit remove_many(const struct cli *cli, struct mcomp_dict *dict, const struct key_settings *settings)
@@ -329,7 +398,8 @@ static enum cli_exit remove_many(const struct cli *cli, struct mcomp_dict *dict,
     if (cli->json && !output_json(json_pack("{s:o}", "count", output_json_number(removed))))
         return cli_json_done(cli, false);
     if (removed < settings->keys.count)
-        return cli_quit(cli, CLI_FAILED, "%zu of %zu keys were removed: %s did not have the others", removed, settings->keys.count, settings->name);
+        return cli_quit(cli, CLI_FAILED, "%zu of %zu keys were removed: %s did not have the others", removed,
+                        settings->keys.count, settings->name);
     return CLI_DONE;
 }
 
@@ -403,21 +473,23 @@ static int scan_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct scan *scan = arg;
     scan->count++;
-    scan->failed = scan->print && !print_line(scan->cli, (struct mcomp_key){entry->key, entry->key_bytes}, &entry->value,
-                                              entry->value.type == MCOMP_VALUE_NONE ? NULL : &entry->left_ms);
+    scan->failed =
+        scan->print && !print_line(scan->cli, (struct mcomp_key){entry->key, entry->key_bytes}, &entry->value,
+                                   entry->value.type == MCOMP_VALUE_NONE ? NULL : &entry->left_ms);
     return scan->failed;
 }
 
 /** Scans the entries that the settings select. Reads the values only if they are to be printed. */
-static enum cli_exit scan_all(const struct cli *cli, struct mcomp *grid, const struct key_settings *settings, struct scan *scan)
+static enum cli_exit scan_all(const struct cli *cli, struct mcomp *grid, const struct key_settings *settings,
+                              struct scan *scan)
 {
     const struct mcomp_key prefix = key_from_text(settings->prefix ? settings->prefix : "");
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     scan->cli = cli;
-    if (code == CLI_DONE &&
-        mcomp_dict_scan_prefix(dict, prefix.data, prefix.bytes, !scan->print || settings->keys_only, scan_entry, scan, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE && mcomp_dict_scan_prefix(dict, prefix.data, prefix.bytes, !scan->print || settings->keys_only,
+                                                   scan_entry, scan, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (scan->failed)
         code = cli_quit(cli, CLI_FAILED, "out of memory, or the output is closed");
@@ -432,8 +504,15 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
 }
 
 static const struct arg_spec list_options[] = {
-    {.name = "prefix", .kind = ARG_TEXT, .value = "TEXT", .offset = offsetof(struct key_settings, prefix), .help = "only keys that start with this"},
-    {.name = "keys-only", .kind = ARG_FLAG, .offset = offsetof(struct key_settings, keys_only), .help = "leave out the values"},
+    {.name = "prefix",
+     .kind = ARG_TEXT,
+     .value = "TEXT",
+     .offset = offsetof(struct key_settings, prefix),
+     .help = "only keys that start with this"},
+    {.name = "keys-only",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct key_settings, keys_only),
+     .help = "leave out the values"},
 };
 
 const struct command command_dict_list = {

@@ -13,14 +13,27 @@ struct create_settings {
 };
 
 static const struct arg_spec options[] = {
-    {.name = "nodes", .kind = ARG_TEXT, .value = "N|all", .offset = offsetof(struct create_settings, nodes),
+    {.name = "nodes",
+     .kind = ARG_TEXT,
+     .value = "N|all",
+     .offset = offsetof(struct create_settings, nodes),
      .help = "spread it over this many nodes from the start;\ndefault 1"},
-    {.name = "cache", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, cache), .help = "when it is full, drop entries that are seldom read"},
+    {.name = "cache",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct create_settings, cache),
+     .help = "when it is full, drop entries that are seldom read"},
 };
 static const struct arg_spec operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct create_settings, name), .help = "name of the dictionary"},
-    {.name = "SIZE", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct create_settings, bytes),
-     .help = "of all its nodes together; by default, it starts small\nand grows, and a cache gets a sixteenth of their\nfree memory, up to 256 MiB on each"},
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct create_settings, name),
+     .help = "name of the dictionary"},
+    {.name = "SIZE",
+     .kind = ARG_BYTES,
+     .optional = true,
+     .offset = offsetof(struct create_settings, bytes),
+     .help =
+         "of all its nodes together; by default, it starts small\nand grows, and a cache gets a sixteenth of their\nfree memory, up to 256 MiB on each"},
 };
 static const struct create_settings defaults = {.nodes = "1"};
 

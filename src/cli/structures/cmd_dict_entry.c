@@ -15,7 +15,8 @@ struct entry_settings {
     uint64_t expire_ns;
 };
 
-static const struct arg_spec operands[] = {DICTIONARY_NAME_OPERAND(entry_settings), DICTIONARY_KEY_OPERAND(entry_settings)};
+static const struct arg_spec operands[] = {DICTIONARY_NAME_OPERAND(entry_settings),
+                                           DICTIONARY_KEY_OPERAND(entry_settings)};
 
 /* ---- entry, ttl ---- */
 
@@ -25,15 +26,17 @@ struct versioned_entry {
 };
 
 /** Reads the entry, and reports any error. The caller must free entry->value. */
-static enum cli_exit read_entry(const struct cli *cli, struct mcomp *grid, const struct entry_settings *settings, struct versioned_entry *entry)
+static enum cli_exit read_entry(const struct cli *cli, struct mcomp *grid, const struct entry_settings *settings,
+                                struct versioned_entry *entry)
 {
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
         code = dictionary_report_result(cli, settings->name, settings->key, &error,
-                                        mcomp_dict_get_entry(dict, settings->key, strlen(settings->key), &entry->value, &entry->version, &entry->left_ms,
-                                                             cli_timeout_ms(cli), &error));
+                                        mcomp_dict_get_entry(dict, settings->key, strlen(settings->key), &entry->value,
+                                                             &entry->version, &entry->left_ms, cli_timeout_ms(cli),
+                                                             &error));
     }
     mcomp_dict_close(dict);
     return code;
@@ -53,9 +56,10 @@ static enum cli_exit print_entry(const struct cli *cli, const struct versioned_e
     if (cli->json) {
         size_t bytes;
         char *text = value_text(&entry->value, &bytes);
-        bool printed = text && output_json(json_pack("{s:o, s:o, s:s, s:o}", "version", output_json_value(entry->version), "left_ms",
-                                                     output_json_number(entry->left_ms), "type", value_type_name(&entry->value), "value",
-                                                     output_json_bytes(text, bytes)));
+        bool printed =
+            text && output_json(json_pack("{s:o, s:o, s:s, s:o}", "version", output_json_value(entry->version),
+                                          "left_ms", output_json_number(entry->left_ms), "type",
+                                          value_type_name(&entry->value), "value", output_json_bytes(text, bytes)));
         free(text);
         return cli_json_done(cli, printed);
     }
@@ -127,8 +131,9 @@ static enum cli_exit set_expiry(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
-        code = dictionary_report_result(cli, settings->name, settings->key, &error,
-                                        mcomp_dict_renew(dict, settings->key, strlen(settings->key), expire_ms, NULL, cli_timeout_ms(cli), &error));
+        code = dictionary_report_result(
+            cli, settings->name, settings->key, &error,
+            mcomp_dict_renew(dict, settings->key, strlen(settings->key), expire_ms, NULL, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE && cli->json)
         code = cli_json_done(cli, output_json(json_pack("{s:o}", "left_ms", output_json_number(expire_ms))));
@@ -139,13 +144,19 @@ static enum cli_exit set_expiry(const struct cli *cli, struct mcomp *grid, const
 static enum cli_exit run_renew(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     if (((const struct entry_settings *)opaque)->expire_ns == 0)
-        return cli_quit(cli, CLI_USAGE, "TIME must be longer than 0: 'mcomp dict persist' removes the expiry, and 'mcomp dict remove' the key");
+        return cli_quit(
+            cli, CLI_USAGE,
+            "TIME must be longer than 0: 'mcomp dict persist' removes the expiry, and 'mcomp dict remove' the key");
     return set_expiry(cli, grid, opaque);
 }
 
 static const struct arg_spec renew_operands[] = {
-    DICTIONARY_NAME_OPERAND(entry_settings), DICTIONARY_KEY_OPERAND(entry_settings),
-    {.name = "TIME", .kind = ARG_DURATION, .offset = offsetof(struct entry_settings, expire_ns), .help = "from now: 90s, 12h"},
+    DICTIONARY_NAME_OPERAND(entry_settings),
+    DICTIONARY_KEY_OPERAND(entry_settings),
+    {.name = "TIME",
+     .kind = ARG_DURATION,
+     .offset = offsetof(struct entry_settings, expire_ns),
+     .help = "from now: 90s, 12h"},
 };
 
 const struct command command_dict_renew = {

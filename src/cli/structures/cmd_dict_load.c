@@ -24,20 +24,43 @@ struct load_settings {
 };
 
 static const struct arg_spec options[] = {
-    {.name = "format", .kind = ARG_CHOICE, .value = ENTRY_FORMATS, .offset = offsetof(struct load_settings, format),
+    {.name = "format",
+     .kind = ARG_CHOICE,
+     .value = ENTRY_FORMATS,
+     .offset = offsetof(struct load_settings, format),
      .help = "format of FILE; default: csv or tsv by its extension,\nelse json"},
-    {.name = "header", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, header), .help = "skip the first line, which has names of columns"},
-    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct load_settings, type),
+    {.name = "header",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct load_settings, header),
+     .help = "skip the first line, which has names of columns"},
+    {.name = "type",
+     .kind = ARG_CHOICE,
+     .value = VALUE_CHOICES,
+     .offset = offsetof(struct load_settings, type),
      .help = "what programs get of the values in a csv or tsv file:\ndefault text"},
-    {.name = "verbatim", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, verbatim),
+    {.name = "verbatim",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct load_settings, verbatim),
      .help = "keep an apostrophe in front of = + - @ in a csv or tsv\nfile"},
-    {.name = "expire", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct load_settings, expire_ns),
+    {.name = "expire",
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct load_settings, expire_ns),
      .help = "remove the entries after this time, unless FILE has\nanother one: 90s, 12h; default: never"},
-    {.name = "if-absent", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, if_absent), .help = "leave entries alone whose key is there already"},
+    {.name = "if-absent",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct load_settings, if_absent),
+     .help = "leave entries alone whose key is there already"},
 };
 static const struct arg_spec operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct load_settings, name), .help = "name of the dictionary"},
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct load_settings, file), .help = "the file to load, or - for standard input"},
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct load_settings, name),
+     .help = "name of the dictionary"},
+    {.name = "FILE",
+     .kind = ARG_FILE,
+     .offset = offsetof(struct load_settings, file),
+     .help = "the file to load, or - for standard input"},
 };
 static const struct load_settings defaults = {.format = ENTRY_BY_NAME};
 
@@ -78,7 +101,8 @@ static enum mcomp_status load_all(struct loader *loader, struct entry_reader *re
     return status;
 }
 
-static enum cli_exit report(const struct loader *loader, const struct entry_reader *reader, enum mcomp_status status, const struct err *err)
+static enum cli_exit report(const struct loader *loader, const struct entry_reader *reader, enum mcomp_status status,
+                            const struct err *err)
 {
     const struct cli *cli = loader->cli;
     const struct entry_sender_stats *sent = entry_sender_result(loader->sender);
@@ -92,13 +116,16 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
         return cli_fail(cli, &error, false);
     }
     if (status != MCOMP_OK)
-        return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, err->text, before);
+        return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, err->text,
+                        before);
     if (reader->suspect_apostrophes)
-        cli_message(cli, "an apostrophe in front of = + - or @ was removed from %" PRIu64 " field%s: to keep it, load the file with --verbatim",
+        cli_message(cli,
+                    "an apostrophe in front of = + - or @ was removed from %" PRIu64
+                    " field%s: to keep it, load the file with --verbatim",
                     reader->suspect_apostrophes, reader->suspect_apostrophes == 1 ? "" : "s");
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored), "kept",
-                                                        output_json_number(sent->skipped))));
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored),
+                                                        "kept", output_json_number(sent->skipped))));
     printf("%" PRIu64 " %s stored", sent->stored, sent->stored == 1 ? "entry" : "entries");
     if (loader->settings->if_absent)
         printf(", %" PRIu64 " were there already", sent->skipped);
@@ -106,7 +133,8 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
     return CLI_DONE;
 }
 
-static enum cli_exit load_entries(struct loader *loader, struct mcomp *grid, struct entry_reader *reader, uint64_t length)
+static enum cli_exit load_entries(struct loader *loader, struct mcomp *grid, struct entry_reader *reader,
+                                  uint64_t length)
 {
     enum mcomp_put_condition condition = loader->settings->if_absent ? MCOMP_PUT_IF_ABSENT : MCOMP_PUT_ALWAYS;
     struct mcomp_error error;
@@ -120,18 +148,23 @@ static enum cli_exit load_entries(struct loader *loader, struct mcomp *grid, str
     return report(loader, reader, status, &err);
 }
 
-static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const struct load_settings *settings, int fd, uint64_t length)
+static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const struct load_settings *settings, int fd,
+                               uint64_t length)
 {
     struct loader loader = {.cli = cli, .settings = settings};
     struct entry_reader *reader = calloc(1, sizeof *reader);
     struct err err;
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    const struct entry_options file_options = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
-                                               .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
+    const struct entry_options file_options = {.format = entry_format_of(settings->format, settings->file),
+                                               .by_name = settings->format == ENTRY_BY_NAME,
+                                               .header = settings->header,
+                                               .verbatim = settings->verbatim,
+                                               .type = settings->type};
     enum mcomp_status status = entry_reader_open(reader, fd, &file_options, &err);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
-                                            : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, err.text);
+                                            : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored",
+                                                       reader->line ? reader->line : 1, err.text);
     entry_sender_close(loader.sender);
     mcomp_dict_close(loader.dict);
     entry_reader_close(reader);
@@ -145,9 +178,12 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct err err;
     uint64_t length;
     int fd;
-    if (entry_format_of(settings->format, settings->file) == ENTRY_JSON && (settings->header || settings->type != VALUE_TEXT))
-        return cli_quit(cli, CLI_USAGE, "--%s is for tables, and the file is read as JSON: leave it out, or add --format csv, csv-semicolon or tsv",
-                        settings->header ? "header" : "type");
+    if (entry_format_of(settings->format, settings->file) == ENTRY_JSON &&
+        (settings->header || settings->type != VALUE_TEXT))
+        return cli_quit(
+            cli, CLI_USAGE,
+            "--%s is for tables, and the file is read as JSON: leave it out, or add --format csv, csv-semicolon or tsv",
+            settings->header ? "header" : "type");
     if (input_file_open(settings->file, &fd, &length, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     enum cli_exit code = load_file(cli, grid, settings, fd, length);

@@ -20,14 +20,26 @@ struct save_settings {
 };
 
 static const struct arg_spec options[] = {
-    {.name = "format", .kind = ARG_CHOICE, .value = ENTRY_FORMATS, .offset = offsetof(struct save_settings, format),
+    {.name = "format",
+     .kind = ARG_CHOICE,
+     .value = ENTRY_FORMATS,
+     .offset = offsetof(struct save_settings, format),
      .help = "what to write; default: csv or tsv if the name of FILE\nends so, else json"},
-    {.name = "verbatim", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, verbatim),
-     .help = "put no apostrophe in front of = + - @ in a csv or tsv\nfile; a spreadsheet may then run texts as formulas"},
+    {.name = "verbatim",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct save_settings, verbatim),
+     .help =
+         "put no apostrophe in front of = + - @ in a csv or tsv\nfile; a spreadsheet may then run texts as formulas"},
 };
 static const struct arg_spec operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct save_settings, name), .help = "name of the dictionary"},
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct save_settings, file), .help = "the file to write, or - for standard output"},
+    {.name = "NAME",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct save_settings, name),
+     .help = "name of the dictionary"},
+    {.name = "FILE",
+     .kind = ARG_FILE,
+     .offset = offsetof(struct save_settings, file),
+     .help = "the file to write, or - for standard output"},
 };
 static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 
@@ -50,7 +62,8 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
 }
 
 /** Writes all entries to the open file and commits it. Discards the file on error. */
-static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, struct saver *saver, struct output_file *file, const char *name)
+static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, struct saver *saver,
+                                struct output_file *file, const char *name)
 {
     struct mcomp_error error;
     struct err err;
@@ -60,8 +73,10 @@ static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, 
     enum cli_exit code = status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
     if (code == CLI_DONE && saver->problem.code != MCOMP_OK)
         code = cli_fail_err(cli, &saver->problem);
-    if (code == CLI_DONE && (out_flush(&saver->out, name, &err) != MCOMP_OK || output_file_sync(file, &err) != MCOMP_OK))
-        code = out_says_gone(err.sys_errno) && file->fd == STDOUT_FILENO ? cli_end_by_sigpipe() : cli_fail_err(cli, &err);
+    if (code == CLI_DONE &&
+        (out_flush(&saver->out, name, &err) != MCOMP_OK || output_file_sync(file, &err) != MCOMP_OK))
+        code =
+            out_says_gone(err.sys_errno) && file->fd == STDOUT_FILENO ? cli_end_by_sigpipe() : cli_fail_err(cli, &err);
     if (code != CLI_DONE)
         output_file_discard(file);
     else if (output_file_commit(file, &err) != MCOMP_OK)
@@ -72,10 +87,11 @@ static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, 
 static enum cli_exit report(const struct cli *cli, const struct saver *saver, const char *name)
 {
     if (saver->limits)
-        cli_message(cli, "%" PRIu64 " entries of limiters were left out: those limiters start from zero", saver->limits);
+        cli_message(cli, "%" PRIu64 " entries of limiters were left out: those limiters start from zero",
+                    saver->limits);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "saved", output_json_number(saver->saved), "left_out",
-                                                        output_json_number(saver->limits))));
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "saved", output_json_number(saver->saved),
+                                                        "left_out", output_json_number(saver->limits))));
     printf("%" PRIu64 " %s saved to %s\n", saver->saved, saver->saved == 1 ? "entry" : "entries", name);
     return CLI_DONE;
 }
@@ -95,7 +111,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct saver *saver = calloc(1, sizeof *saver);
     if (!saver)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
+    saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file),
+                                            .verbatim = settings->verbatim};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0666, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);

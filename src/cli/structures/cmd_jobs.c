@@ -24,29 +24,38 @@ static const struct arg_spec name_operands[] = {JOB_QUEUE_NAME_OPERAND(settings)
 /* ---- take ---- */
 
 static const struct arg_spec take_options[] = {
-    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct settings, wait_ns),
+    {.name = "wait",
+     .letter = 'w',
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct settings, wait_ns),
      .help = "if there is no job, wait for one, at most this long:\n90s, 12h; default: do not wait"},
 };
 
-/** Prints the job and removes it from the queue, retrying until `until_ns` if the node is down. A job that cannot be printed is requeued. */
-static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t until_ns)
+/** Prints the job and removes it from the queue, retrying until `until_ns` if the node is down. A job that cannot be
+ *  printed is requeued. */
+static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struct mcomp_jobs *jobs,
+                                const struct mcomp_job *job, uint64_t until_ns)
 {
     struct mcomp_error error;
     enum cli_exit code = value_print(cli, &job->value);
-    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) { /* Check before cli_finish_output(), which may exit. */
+    /* Check before cli_finish_output(), which may exit. */
+    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) {
         int reason = errno;
         if (mcomp_jobs_retry(jobs, job, 0, 1, cli_timeout_ms(cli), &error) != MCOMP_OK)
             cli_message(cli, "job %" PRIu64 " is free when its lease ends: %s", job->number, error.text);
         errno = reason;
         return cli_finish_output(cli, code);
     }
-    enum mcomp_status status = mcomp_jobs_done(jobs, job, long_wait_extend_timeout(grid, cli_timeout_ms(cli), long_wait_remaining_ms(until_ns)), &error);
+    enum mcomp_status status = mcomp_jobs_done(
+        jobs, job, long_wait_extend_timeout(grid, cli_timeout_ms(cli), long_wait_remaining_ms(until_ns)), &error);
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "job %" PRIu64 " was given to another worker meanwhile", job->number);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, true);
 }
 
-/** Runs "jobs take". With --wait, also waits for the queue to exist. Never creates the queue, because the producer chooses its settings. */
+/** Runs "jobs take". With --wait, also waits for the queue to exist. Never creates the queue, because the producer
+ *  chooses its settings. */
 static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct settings *settings = opaque;
@@ -90,24 +99,32 @@ const struct command command_jobs_take = {
 /* ---- get, cancel ---- */
 
 static const struct arg_spec job_options[] = {
-    {.name = "key", .kind = ARG_TEXT, .value = "KEY", .offset = offsetof(struct settings, key), .help = "instead of NUMBER: the newest job with this key"},
+    {.name = "key",
+     .kind = ARG_TEXT,
+     .value = "KEY",
+     .offset = offsetof(struct settings, key),
+     .help = "instead of NUMBER: the newest job with this key"},
 };
-static const struct arg_spec job_operands[] = {JOB_QUEUE_NAME_OPERAND(settings), JOB_QUEUE_NUMBER_OPERAND(settings, "number of the job")};
+static const struct arg_spec job_operands[] = {JOB_QUEUE_NAME_OPERAND(settings),
+                                               JOB_QUEUE_NUMBER_OPERAND(settings, "number of the job")};
 
 /** Opens the queue for a command on one job. On CLI_DONE, the caller must close *jobs. */
-static enum cli_exit open_for_job(const struct cli *cli, struct mcomp *grid, const struct settings *settings, struct mcomp_jobs **jobs)
+static enum cli_exit open_for_job(const struct cli *cli, struct mcomp *grid, const struct settings *settings,
+                                  struct mcomp_jobs **jobs)
 {
     if (!settings->key == !settings->number)
         return cli_quit(cli, CLI_USAGE, "give either the job's NUMBER or --key");
     return job_queue_open(cli, grid, settings->name, jobs);
 }
 
-static enum cli_exit report_job_error(const struct cli *cli, const struct settings *settings, const struct mcomp_error *error)
+static enum cli_exit report_job_error(const struct cli *cli, const struct settings *settings,
+                                      const struct mcomp_error *error)
 {
     if (error->status != MCOMP_NOT_FOUND)
         return cli_fail(cli, error, false);
     if (settings->key)
-        return cli_quit(cli, CLI_FAILED, "%s has no job with the key %s; it may be done", settings->name, settings->key);
+        return cli_quit(cli, CLI_FAILED, "%s has no job with the key %s; it may be done", settings->name,
+                        settings->key);
     return cli_quit(cli, CLI_FAILED, "%s has no job %" PRIu64 "; it may be done", settings->name, settings->number);
 }
 
@@ -132,7 +149,8 @@ static void print_details(void *arg, const struct mcomp_job_info *info)
         context->code = cli_json_done(context->cli, output_json(job_json(info)));
         return;
     }
-    printf("number    %" PRIu64 "\nstate     %s\nattempts  %" PRIu32 "\n", job->number, job_state_name(job->state), job->attempts);
+    printf("number    %" PRIu64 "\nstate     %s\nattempts  %" PRIu32 "\n", job->number, job_state_name(job->state),
+           job->attempts);
     if (info->key_bytes)
         print_field("key", info->key, info->key_bytes);
     if (job->state == MCOMP_JOB_DELAYED)
@@ -156,8 +174,10 @@ static enum cli_exit run_get(const struct cli *cli, struct mcomp *grid, const vo
     struct print_context context = {.cli = cli, .code = open_for_job(cli, grid, settings, &jobs)};
     if (context.code != CLI_DONE)
         return context.code;
-    enum mcomp_status status = settings->key ? mcomp_jobs_get_by_key(jobs, settings->key, strlen(settings->key), &info, cli_timeout_ms(cli), &error) :
-                                               job_queue_visit(jobs, settings->number, print_details, &context, cli_timeout_ms(cli), &error);
+    enum mcomp_status status =
+        settings->key
+            ? mcomp_jobs_get_by_key(jobs, settings->key, strlen(settings->key), &info, cli_timeout_ms(cli), &error)
+            : job_queue_visit(jobs, settings->number, print_details, &context, cli_timeout_ms(cli), &error);
     if (status == MCOMP_OK && settings->key)
         print_details(&context, &info);
     mcomp_value_free(&info.job.value);
@@ -186,8 +206,9 @@ static enum cli_exit run_cancel(const struct cli *cli, struct mcomp *grid, const
     enum cli_exit code = open_for_job(cli, grid, settings, &jobs);
     if (code != CLI_DONE)
         return code;
-    enum mcomp_status status = settings->key ? mcomp_jobs_cancel_by_key(jobs, settings->key, strlen(settings->key), cli_timeout_ms(cli), &error) :
-                                               mcomp_jobs_cancel(jobs, settings->number, cli_timeout_ms(cli), &error);
+    enum mcomp_status status = settings->key ? mcomp_jobs_cancel_by_key(jobs, settings->key, strlen(settings->key),
+                                                                        cli_timeout_ms(cli), &error)
+                                             : mcomp_jobs_cancel(jobs, settings->number, cli_timeout_ms(cli), &error);
     mcomp_jobs_close(jobs);
     if (status != MCOMP_OK)
         return report_job_error(cli, settings, &error);
@@ -230,10 +251,12 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
 {
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_error error;
-    struct print_context context = {.cli = cli, .code = job_queue_open(cli, grid, ((const struct settings *)opaque)->name, &jobs)};
+    struct print_context context = {.cli = cli,
+                                    .code = job_queue_open(cli, grid, ((const struct settings *)opaque)->name, &jobs)};
     uint64_t cursor = 0;
     for (bool more = true; context.code == CLI_DONE && more; more = cursor != 0)
-        if (mcomp_jobs_list(jobs, 0, JOB_QUEUE_PAGE_JOBS, &cursor, print_line, &context, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        if (mcomp_jobs_list(jobs, 0, JOB_QUEUE_PAGE_JOBS, &cursor, print_line, &context, cli_timeout_ms(cli), &error) !=
+            MCOMP_OK)
             context.code = cli_fail(cli, &error, false);
     mcomp_jobs_close(jobs);
     return context.code;
@@ -263,12 +286,13 @@ static enum cli_exit run_status(const struct cli *cli, struct mcomp *grid, const
     if (code == CLI_DONE && mcomp_jobs_count(jobs, &counts, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code == CLI_DONE && cli->json)
-        code = cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o}", "waiting", output_json_number(counts.waiting), "delayed",
-                                                        output_json_number(counts.delayed), "taken", output_json_number(counts.taken), "failed",
-                                                        output_json_number(counts.failed))));
+        code = cli_json_done(
+            cli, output_json(json_pack("{s:o, s:o, s:o, s:o}", "waiting", output_json_number(counts.waiting), "delayed",
+                                       output_json_number(counts.delayed), "taken", output_json_number(counts.taken),
+                                       "failed", output_json_number(counts.failed))));
     else if (code == CLI_DONE)
-        printf("%" PRIu64 " waiting, %" PRIu64 " delayed, %" PRIu64 " taken, %" PRIu64 " failed\n", counts.waiting, counts.delayed, counts.taken,
-               counts.failed);
+        printf("%" PRIu64 " waiting, %" PRIu64 " delayed, %" PRIu64 " taken, %" PRIu64 " failed\n", counts.waiting,
+               counts.delayed, counts.taken, counts.failed);
     mcomp_jobs_close(jobs);
     return code;
 }

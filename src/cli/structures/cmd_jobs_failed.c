@@ -18,15 +18,25 @@ struct failed_settings {
     bool all;
 };
 
-#define ALL_OPTION(text) {.name = "all", .kind = ARG_FLAG, .offset = offsetof(struct failed_settings, all), .help = (text)}
+#define ALL_OPTION(text) \
+    {.name = "all", .kind = ARG_FLAG, .offset = offsetof(struct failed_settings, all), .help = (text)}
 
 /* ---- failed ---- */
 
 static const struct failed_settings list_defaults = {.limit = 100};
 static const struct arg_spec list_options[] = {
-    {.name = "limit", .kind = ARG_COUNT, .value = "N", .min = 1, .max = 10000, .offset = offsetof(struct failed_settings, limit),
+    {.name = "limit",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .min = 1,
+     .max = 10000,
+     .offset = offsetof(struct failed_settings, limit),
      .help = "jobs on a page; default 100"},
-    {.name = "cursor", .kind = ARG_COUNT, .value = "N", .max = UINT64_MAX, .offset = offsetof(struct failed_settings, cursor),
+    {.name = "cursor",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .max = UINT64_MAX,
+     .offset = offsetof(struct failed_settings, cursor),
      .help = "continue with the page that the previous one named"},
     ALL_OPTION("print all pages"),
 };
@@ -68,7 +78,8 @@ static enum cli_exit print_page(const struct cli *cli, struct mcomp_jobs *jobs, 
     else if (page.out_of_memory)
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     else if (cli->json)
-        code = cli_json_done(cli, output_json(json_pack("{s:O, s:o}", "jobs", page.jobs, "next", *cursor ? output_json_value(*cursor) : json_null())));
+        code = cli_json_done(cli, output_json(json_pack("{s:O, s:o}", "jobs", page.jobs, "next",
+                                                        *cursor ? output_json_value(*cursor) : json_null())));
     json_decref(page.jobs);
     return cli_finish_output(cli, code);
 }
@@ -106,25 +117,31 @@ const struct command command_jobs_failed = {
 
 /* ---- retry, remove ---- */
 
-static const struct arg_spec change_operands[] = {JOB_QUEUE_NAME_OPERAND(failed_settings), JOB_QUEUE_NUMBER_OPERAND(failed_settings, "only this job")};
+static const struct arg_spec change_operands[] = {JOB_QUEUE_NAME_OPERAND(failed_settings),
+                                                  JOB_QUEUE_NUMBER_OPERAND(failed_settings, "only this job")};
 
 static void copy_without_value(void *arg, const struct mcomp_job_info *info)
 {
-    *(struct mcomp_job *)arg = (struct mcomp_job){.number = info->job.number, .token = info->job.token, .state = info->job.state};
+    *(struct mcomp_job *)arg =
+        (struct mcomp_job){.number = info->job.number, .token = info->job.token, .state = info->job.state};
 }
 
-/** Retries or removes one failed job. Its token ensures that nothing happens if another client has retried it meanwhile. */
-static enum cli_exit change_one(const struct cli *cli, struct mcomp_jobs *jobs, const struct failed_settings *settings, bool remove)
+/** Retries or removes one failed job. Its token ensures that nothing happens if another client has retried it
+ *  meanwhile. */
+static enum cli_exit change_one(const struct cli *cli, struct mcomp_jobs *jobs, const struct failed_settings *settings,
+                                bool remove)
 {
     const uint32_t timeout_ms = cli_timeout_ms(cli);
     struct mcomp_job job = {0};
     struct mcomp_error error;
     enum mcomp_status status = job_queue_visit(jobs, settings->number, copy_without_value, &job, timeout_ms, &error);
     if (status == MCOMP_OK && job.state != MCOMP_JOB_FAILED)
-        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64 ": it is %s", settings->name, settings->number, job_state_name(job.state));
+        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64 ": it is %s", settings->name, settings->number,
+                        job_state_name(job.state));
     bool is_found = status == MCOMP_OK;
     if (is_found)
-        status = remove ? mcomp_jobs_done(jobs, &job, timeout_ms, &error) : mcomp_jobs_retry(jobs, &job, 0, 0, timeout_ms, &error);
+        status = remove ? mcomp_jobs_done(jobs, &job, timeout_ms, &error)
+                        : mcomp_jobs_retry(jobs, &job, 0, 0, timeout_ms, &error);
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64, settings->name, settings->number);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, is_found);
@@ -134,14 +151,16 @@ static enum cli_exit change_all(const struct cli *cli, struct mcomp_jobs *jobs, 
 {
     struct mcomp_error error;
     *count = 0;
-    if ((remove ? mcomp_jobs_remove_failed : mcomp_jobs_retry_failed)(jobs, count, cli_timeout_ms(cli), &error) == MCOMP_OK)
+    if ((remove ? mcomp_jobs_remove_failed : mcomp_jobs_retry_failed)(jobs, count, cli_timeout_ms(cli), &error) ==
+        MCOMP_OK)
         return CLI_DONE;
     if (*count)
         cli_message(cli, "at least %" PRIu64 " were %s before the error", *count, remove ? "removed" : "retried");
     return cli_fail(cli, &error, false);
 }
 
-static enum cli_exit change_failed_jobs(const struct cli *cli, struct mcomp *grid, const struct failed_settings *settings, bool remove)
+static enum cli_exit change_failed_jobs(const struct cli *cli, struct mcomp *grid,
+                                        const struct failed_settings *settings, bool remove)
 {
     struct mcomp_jobs *jobs = NULL;
     uint64_t count = 1;
@@ -154,7 +173,8 @@ static enum cli_exit change_failed_jobs(const struct cli *cli, struct mcomp *gri
     if (code != CLI_DONE)
         return code;
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o}", remove ? "removed" : "retried", output_json_number(count))));
+        return cli_json_done(
+            cli, output_json(json_pack("{s:o}", remove ? "removed" : "retried", output_json_number(count))));
     printf("%" PRIu64 " %s\n", count, remove ? "removed" : "to be tried again");
     return CLI_DONE;
 }

@@ -22,15 +22,28 @@ struct put_settings {
     unsigned type;
 };
 
-#define TYPE_OPTION \
-    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct put_settings, type), .help = "what programs get: default text"}
-#define KEY_OPTION(text) {.name = "key", .kind = ARG_TEXT, .value = "KEY", .offset = offsetof(struct put_settings, key), .help = (text)}
-#define EVERY_OPTION(text) {.name = "every", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct put_settings, every_ns), .help = (text)}
+#define TYPE_OPTION                                 \
+    {.name = "type",                                \
+     .kind = ARG_CHOICE,                            \
+     .value = VALUE_CHOICES,                        \
+     .offset = offsetof(struct put_settings, type), \
+     .help = "what programs get: default text"}
+#define KEY_OPTION(text) \
+    {.name = "key", .kind = ARG_TEXT, .value = "KEY", .offset = offsetof(struct put_settings, key), .help = (text)}
+#define EVERY_OPTION(text)                              \
+    {.name = "every",                                   \
+     .kind = ARG_DURATION,                              \
+     .value = "TIME",                                   \
+     .offset = offsetof(struct put_settings, every_ns), \
+     .help = (text)}
 
 static const struct put_settings defaults = {.every_ns = ARG_NOT_GIVEN};
 static const struct arg_spec operands[] = {
     JOB_QUEUE_NAME_OPERAND(put_settings),
-    {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct put_settings, text), .help = "what the worker gets, up to 1 MiB"},
+    {.name = "VALUE",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct put_settings, text),
+     .help = "what the worker gets, up to 1 MiB"},
 };
 
 struct put_result {
@@ -39,7 +52,8 @@ struct put_result {
 };
 
 /** Checks the arguments, and parses the job's value. */
-static enum cli_exit check_settings(const struct cli *cli, const struct put_settings *settings, struct mcomp_value *value)
+static enum cli_exit check_settings(const struct cli *cli, const struct put_settings *settings,
+                                    struct mcomp_value *value)
 {
     if (!value_parse(settings->text, settings->type, value))
         return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
@@ -55,37 +69,44 @@ static enum cli_exit check_settings(const struct cli *cli, const struct put_sett
 }
 
 /** Puts the job. If *jobs is NULL, first opens or creates the queue, which the caller must close. */
-static enum mcomp_status put_job(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings, struct mcomp_value value,
-                                 struct mcomp_jobs **jobs, struct put_result *result, struct mcomp_error *error)
+static enum mcomp_status put_job(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings,
+                                 struct mcomp_value value, struct mcomp_jobs **jobs, struct put_result *result,
+                                 struct mcomp_error *error)
 {
     const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
     const uint32_t timeout_ms = cli_timeout_ms(cli);
     const char *key = settings->key;
-    enum mcomp_status status = *jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
+    enum mcomp_status status =
+        *jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
     *result = (struct put_result){.added = 1};
     if (status != MCOMP_OK)
         return status;
     if (!key)
         return mcomp_jobs_put(*jobs, value, args_ceil_ms(settings->delay_ns), &result->number, timeout_ms, error);
     if (settings->every_ns == ARG_NOT_GIVEN)
-        return mcomp_jobs_put_unique(*jobs, key, strlen(key), value, args_ceil_ms(settings->delay_ns), &result->number, &result->added, timeout_ms, error);
-    return mcomp_jobs_put_periodic(*jobs, key, strlen(key), value, args_ceil_ms(settings->every_ns), &result->number, &result->added, &result->next_ms,
-                                   timeout_ms, error);
+        return mcomp_jobs_put_unique(*jobs, key, strlen(key), value, args_ceil_ms(settings->delay_ns), &result->number,
+                                     &result->added, timeout_ms, error);
+    return mcomp_jobs_put_periodic(*jobs, key, strlen(key), value, args_ceil_ms(settings->every_ns), &result->number,
+                                   &result->added, &result->next_ms, timeout_ms, error);
 }
 
 static json_t *result_json(const struct put_result *result)
 {
-    return json_pack("{s:o, s:b, s:o*}", "number", output_json_number(result->number), "added", result->added, "next_period_ms",
-                     result->next_ms ? output_json_number(result->next_ms) : NULL);
+    return json_pack("{s:o, s:b, s:o*}", "number", output_json_number(result->number), "added", result->added,
+                     "next_period_ms", result->next_ms ? output_json_number(result->next_ms) : NULL);
 }
 
 /* ---- put ---- */
 
 static const struct arg_spec put_options[] = {
-    {.name = "delay", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct put_settings, delay_ns),
+    {.name = "delay",
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct put_settings, delay_ns),
      .help = "workers get it only after this time: 90s, 12h"},
     KEY_OPTION("add nothing while an earlier job with this key is\nwaiting, delayed or taken"),
-    EVERY_OPTION("with --key: instead, add nothing if a job with the\nkey was added in the current period of this length"),
+    EVERY_OPTION(
+        "with --key: instead, add nothing if a job with the\nkey was added in the current period of this length"),
     TYPE_OPTION,
     JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
 };
@@ -136,7 +157,8 @@ static const struct arg_spec schedule_options[] = {
     JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
 };
 
-/** A schedule has nothing to clean up, and its request may be waiting for a node that is down, so it exits from the handler. */
+/** A schedule has nothing to clean up, and its request may be waiting for a node that is down, so it exits from the
+ *  handler. */
 static void exit_on_signal(int number UNUSED)
 {
     _exit(CLI_DONE);

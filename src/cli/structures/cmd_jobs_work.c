@@ -28,12 +28,14 @@
 #define QUEUES_MAX 64u
 #define NS_PER_S UINT64_C(1000000000)
 #define DAY_NS (86400 * NS_PER_S)
-#define KILL_DELAY_MS 1000u  /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */
-#define RETURN_MS 800u       /* Time for giving the job back after that, without --timeout. With the default grace, all of it takes under 10 s. */
-#define FINAL_READS 256u     /* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
-#define RETRY_PAUSE_MS 200   /* Pause between requests to a node that is down. */
-#define LEASE_CHECK_MS 200u  /* How often a worker checks whether the renewal of its lease was refused. */
-#define NOT_FOUND_CODE 127   /* These three exit codes follow the shell convention. */
+#define KILL_DELAY_MS 1000u /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */
+/* Time for giving the job back after that, without --timeout. With the default grace, all of it takes under 10 s. */
+#define RETURN_MS 800u
+/* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
+#define FINAL_READS 256u
+#define RETRY_PAUSE_MS 200  /* Pause between requests to a node that is down. */
+#define LEASE_CHECK_MS 200u /* How often a worker checks whether the renewal of its lease was refused. */
+#define NOT_FOUND_CODE 127  /* These three exit codes follow the shell convention. */
 #define NOT_EXECUTABLE_CODE 126
 #define SIGNAL_CODE 128
 
@@ -42,27 +44,50 @@ struct work_settings {
     uint64_t count, attempts, wait_ns, grace_ns, lease_ns, pause_ns, max_pause_ns;
 };
 
-static const struct work_settings defaults = {.backoff = "1", .wait_ns = ARG_NOT_GIVEN, .grace_ns = 8 * NS_PER_S, .lease_ns = 30 * NS_PER_S,
-                                              .pause_ns = 10 * NS_PER_S, .max_pause_ns = 3600 * NS_PER_S};
+static const struct work_settings defaults = {.backoff = "1",
+                                              .wait_ns = ARG_NOT_GIVEN,
+                                              .grace_ns = 8 * NS_PER_S,
+                                              .lease_ns = 30 * NS_PER_S,
+                                              .pause_ns = 10 * NS_PER_S,
+                                              .max_pause_ns = 3600 * NS_PER_S};
 
-#define TIME_OPTION(option, member, text) \
-    {.name = (option), .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct work_settings, member), .help = (text)}
+#define TIME_OPTION(option, member, text)              \
+    {.name = (option),                                 \
+     .kind = ARG_DURATION,                             \
+     .value = "TIME",                                  \
+     .offset = offsetof(struct work_settings, member), \
+     .help = (text)}
 
 static const struct arg_spec options[] = {
     TIME_OPTION("pause", pause_ns, "before a job's second attempt; default 10s"),
-    {.name = "backoff", .kind = ARG_TEXT, .value = "FACTOR", .offset = offsetof(struct work_settings, backoff),
+    {.name = "backoff",
+     .kind = ARG_TEXT,
+     .value = "FACTOR",
+     .offset = offsetof(struct work_settings, backoff),
      .help = "multiply the pause by this after each attempt, and\nshorten it at random by up to half; default 1: off"},
     TIME_OPTION("max-pause", max_pause_ns, "limit of the growing pause; default 1h"),
     TIME_OPTION("grace", grace_ns, "that the running job gets after a signal; default 8s"),
     TIME_OPTION("lease", lease_ns, "until the job of a dead worker is available again;\ndefault 30s"),
-    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct work_settings, wait_ns),
+    {.name = "wait",
+     .letter = 'w',
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct work_settings, wait_ns),
      .help = "exit after this long without a job; 0 = when none is\nready; default: never"},
-    {.name = "count", .kind = ARG_COUNT, .value = "N", .min = 1, .max = INT64_MAX, .offset = offsetof(struct work_settings, count),
+    {.name = "count",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .min = 1,
+     .max = INT64_MAX,
+     .offset = offsetof(struct work_settings, count),
      .help = "exit after running COMMAND this many times"},
     JOB_QUEUE_ATTEMPTS_OPTION(work_settings),
 };
 static const struct arg_spec operands[] = {
-    {.name = "NAME[,NAME...]", .kind = ARG_TEXT, .offset = offsetof(struct work_settings, names), .help = "the queues, the most urgent first"},
+    {.name = "NAME[,NAME...]",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct work_settings, names),
+     .help = "the queues, the most urgent first"},
 };
 
 struct work {
@@ -81,10 +106,11 @@ struct work {
 /* ---- signals ---- */
 
 static _Atomic(struct mcomp_worker *) signalled_worker; /* NULL while the queues are being opened. */
-static atomic_int wake_fd = -1;                         /* An eventfd that becomes readable with each signal. It stays open until the process exits. */
+/* An eventfd that becomes readable with each signal. It stays open until the process exits. */
+static atomic_int wake_fd = -1;
 
-/* After a stop, this timer raises SIGALRM to end a worker that is stuck, for example because its node does not respond. Both variables are set
- * before the handlers are installed. */
+/* After a stop, this timer raises SIGALRM to end a worker that is stuck, for example because its node does not respond.
+ * Both variables are set before the handlers are installed. */
 static timer_t exit_timer;
 static uint32_t return_timeout_ms; /* Time allowed for giving the job back, or MCOMP_NO_TIMEOUT. */
 
@@ -95,7 +121,8 @@ static bool is_stderr_writable(void)
 
 static void handle_exit_timer(int number UNUSED)
 {
-    static const char text[] = "mcomp: jobs work: could not stop in time; a job that it still had is available again when its lease expires\n";
+    static const char text[] =
+        "mcomp: jobs work: could not stop in time; a job that it still had is available again when its lease expires\n";
     if (is_stderr_writable())
         (void)!write(STDERR_FILENO, text, sizeof text - 1);
     _exit(CLI_UNREACHABLE);
@@ -136,7 +163,8 @@ static bool wait_for_event(int fd, short events, uint32_t timeout_ms)
     return fds[1].revents != 0;
 }
 
-/** Returns how long to wait before calling this again, or 0 if the command must stop: the grace period is over, or the worker has lost the job. */
+/** Returns how long to wait before calling this again, or 0 if the command must stop: the grace period is over, or the
+ *  worker has lost the job. */
 static uint32_t next_check_ms(const struct work *work)
 {
     const uint32_t left_ms = mcomp_worker_time_left_ms(work->worker);
@@ -145,8 +173,8 @@ static uint32_t next_check_ms(const struct work *work)
     return left_ms < LEASE_CHECK_MS ? left_ms : LEASE_CHECK_MS;
 }
 
-/** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the command must stop, and then discards the piece.
- *  Returns false if there was no output. */
+/** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the command must stop, and
+ *  then discards the piece. Returns false if there was no output. */
 static bool forward_stderr(const struct work *work, struct job_process *process)
 {
     char data[PIPE_BUF]; /* A writable pipe accepts this much without blocking. */
@@ -161,7 +189,8 @@ static bool forward_stderr(const struct work *work, struct job_process *process)
     return bytes > 0;
 }
 
-/** Forwards the command's standard error until it exits or the time is over. `until_ns` is a deadline, or 0 to wait until it must stop.
+/** Forwards the command's standard error until it exits or the time is over. `until_ns` is a deadline, or 0 to wait
+ *  until it must stop.
  *  Returns true if the command has exited. */
 static bool wait_for_exit(const struct work *work, struct job_process *process, uint64_t until_ns)
 {
@@ -179,7 +208,8 @@ static bool wait_for_exit(const struct work *work, struct job_process *process, 
 
 enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST };
 
-/** Waits until the command exits or must stop. A command that had to be terminated has not done its job, whatever its exit status. */
+/** Waits until the command exits or must stop. A command that had to be terminated has not done its job, whatever its
+ *  exit status. */
 static enum job_outcome supervise(const struct work *work, struct job_process *process)
 {
     const bool has_exited = wait_for_exit(work, process, 0);
@@ -191,22 +221,25 @@ static enum job_outcome supervise(const struct work *work, struct job_process *p
     for (unsigned i = 0; i < FINAL_READS && forward_stderr(work, process); i++)
         continue;
     job_process_finish(process);
-    const int code = WIFEXITED(process->status) ? WEXITSTATUS(process->status) : SIGNAL_CODE + WTERMSIG(process->status);
+    const int code =
+        WIFEXITED(process->status) ? WEXITSTATUS(process->status) : SIGNAL_CODE + WTERMSIG(process->status);
     /* A service manager may signal the command together with the worker. That is not the job's fault. */
-    const bool was_stopped_too = mcomp_worker_time_left_ms(work->worker) != MCOMP_NO_TIMEOUT && (code == SIGNAL_CODE + SIGTERM || code == SIGNAL_CODE + SIGINT);
+    const bool was_stopped_too = mcomp_worker_time_left_ms(work->worker) != MCOMP_NO_TIMEOUT &&
+                                 (code == SIGNAL_CODE + SIGTERM || code == SIGNAL_CODE + SIGINT);
     return !has_exited || was_stopped_too ? OUTCOME_INTERRUPTED : code == 0 ? OUTCOME_DONE : OUTCOME_ERROR;
 }
 
 /** Completes or returns the job. If its node is down, keeps trying until the grace period ends. */
-static enum mcomp_status settle_job(const struct work *work, struct mcomp_jobs *jobs, const struct mcomp_job *job, enum job_outcome outcome,
-                                    const char *reason, struct mcomp_error *error)
+static enum mcomp_status settle_job(const struct work *work, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                    enum job_outcome outcome, const char *reason, struct mcomp_error *error)
 {
     const uint64_t pause_ms = work->settings->pause_ns ? mcomp_backoff_ms(&work->options.backoff, job->attempts) : 0;
     const uint32_t timeout_ms = cli_timeout_ms(work->cli);
     for (bool is_repeated = false;; is_repeated = true) {
-        enum mcomp_status status = outcome == OUTCOME_DONE  ? mcomp_jobs_done(jobs, job, timeout_ms, error) :
-                                   outcome == OUTCOME_ERROR ? mcomp_jobs_retry_with_error(jobs, job, pause_ms, reason, timeout_ms, error) :
-                                                              mcomp_jobs_retry(jobs, job, 0, 1, timeout_ms, error);
+        enum mcomp_status status = outcome == OUTCOME_DONE ? mcomp_jobs_done(jobs, job, timeout_ms, error)
+                                   : outcome == OUTCOME_ERROR
+                                       ? mcomp_jobs_retry_with_error(jobs, job, pause_ms, reason, timeout_ms, error)
+                                       : mcomp_jobs_retry(jobs, job, 0, 1, timeout_ms, error);
         if (!long_wait_is_outage(status) || mcomp_worker_time_left_ms(work->worker) == 0)
             return status;
         if (!is_repeated)
@@ -215,20 +248,28 @@ static enum mcomp_status settle_job(const struct work *work, struct mcomp_jobs *
     }
 }
 
-static enum cli_exit report_outcome(const struct cli *cli, const char *queue, const struct mcomp_job *job, enum job_outcome outcome, const char *reason)
+static enum cli_exit report_outcome(const struct cli *cli, const char *queue, const struct mcomp_job *job,
+                                    enum job_outcome outcome, const char *reason)
 {
-    static const char *const names[] = {[OUTCOME_DONE] = "done", [OUTCOME_ERROR] = "error", [OUTCOME_INTERRUPTED] = "interrupted", [OUTCOME_LOST] = "lost"};
+    static const char *const names[] = {[OUTCOME_DONE] = "done",
+                                        [OUTCOME_ERROR] = "error",
+                                        [OUTCOME_INTERRUPTED] = "interrupted",
+                                        [OUTCOME_LOST] = "lost"};
     if (cli->json) {
-        json_t *line = json_pack("{s:s, s:o, s:i, s:s, s:o}", "queue", queue, "number", output_json_number(job->number), "attempts", (int)job->attempts,
-                                 "outcome", names[outcome], "error", reason[0] ? output_json_bytes(reason, strlen(reason)) : json_null());
+        json_t *line = json_pack("{s:s, s:o, s:i, s:s, s:o}", "queue", queue, "number", output_json_number(job->number),
+                                 "attempts", (int)job->attempts, "outcome", names[outcome], "error",
+                                 reason[0] ? output_json_bytes(reason, strlen(reason)) : json_null());
         return cli_finish_output(cli, cli_json_done(cli, output_json_line(line, stdout)));
     }
     if (outcome == OUTCOME_ERROR) /* The command's standard error has been forwarded already. */
-        cli_message(cli, "job %" PRIu64 " of %s, attempt %" PRIu32 ": %.*s", job->number, queue, job->attempts, (int)strcspn(reason, ":"), reason);
+        cli_message(cli, "job %" PRIu64 " of %s, attempt %" PRIu32 ": %.*s", job->number, queue, job->attempts,
+                    (int)strcspn(reason, ":"), reason);
     else if (outcome == OUTCOME_INTERRUPTED)
-        cli_message(cli, "job %" PRIu64 " of %s was interrupted, and is back in its queue; the attempt does not count", job->number, queue);
+        cli_message(cli, "job %" PRIu64 " of %s was interrupted, and is back in its queue; the attempt does not count",
+                    job->number, queue);
     else if (outcome == OUTCOME_LOST)
-        cli_message(cli, "job %" PRIu64 " of %s no longer belongs to this worker, and may run again", job->number, queue);
+        cli_message(cli, "job %" PRIu64 " of %s no longer belongs to this worker, and may run again", job->number,
+                    queue);
     return CLI_DONE;
 }
 
@@ -243,22 +284,25 @@ static enum cli_exit run_job(const struct work *work)
     const int stdout_fd = cli->json ? STDERR_FILENO : STDOUT_FILENO;
     const int start_error = job_process_start(&process, cli->line, work->names[queue], job, stdout_fd);
     enum job_outcome outcome = start_error ? OUTCOME_INTERRUPTED : supervise(work, &process);
-    const bool lacks_output = outcome == OUTCOME_ERROR && out_is_gone(stdout_fd); /* Every further job would fail in the same way. */
+    /* Every further job would fail in the same way. */
+    const bool lacks_output = outcome == OUTCOME_ERROR && out_is_gone(stdout_fd);
     if (lacks_output)
         outcome = OUTCOME_INTERRUPTED;
     if (outcome == OUTCOME_ERROR)
         job_process_format_error(&process, reason);
     const enum mcomp_status status = settle_job(work, work->queues[queue], job, outcome, reason, &error);
     if (start_error)
-        return cli_quit(cli, (enum cli_exit)(start_error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", cli->line[0],
-                        strerror(start_error));
+        return cli_quit(cli, (enum cli_exit)(start_error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE),
+                        "cannot run %s: %s", cli->line[0], strerror(start_error));
     if (lacks_output && status == MCOMP_OK)
-        return cli_quit(cli, CLI_FAILED, "the output is closed: job %" PRIu64 " of %s is back in its queue", job->number, work->names[queue]);
+        return cli_quit(cli, CLI_FAILED, "the output is closed: job %" PRIu64 " of %s is back in its queue",
+                        job->number, work->names[queue]);
     if (status == MCOMP_OK && !cli->json && mcomp_worker_time_left_ms(work->worker) == 0 && !is_stderr_writable())
         return CLI_DONE; /* A message would block the exit. */
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         return report_outcome(cli, work->names[queue], job, status == MCOMP_OK ? outcome : OUTCOME_LOST, reason);
-    cli_message(cli, "the result of job %" PRIu64 " of %s may not be recorded, so it may run again", job->number, work->names[queue]);
+    cli_message(cli, "the result of job %" PRIu64 " of %s may not be recorded, so it may run again", job->number,
+                work->names[queue]);
     return cli_fail(cli, &error, false);
 }
 
@@ -267,7 +311,8 @@ static enum cli_exit run_job(const struct work *work)
 /** Returns the value of --wait for mcomp_worker_take(). */
 static uint32_t idle_limit_ms(const struct work_settings *settings)
 {
-    return args_ceil_ms(settings->wait_ns) < MCOMP_NO_TIMEOUT ? (uint32_t)args_ceil_ms(settings->wait_ns) : MCOMP_NO_TIMEOUT;
+    return args_ceil_ms(settings->wait_ns) < MCOMP_NO_TIMEOUT ? (uint32_t)args_ceil_ms(settings->wait_ns)
+                                                              : MCOMP_NO_TIMEOUT;
 }
 
 static enum cli_exit run_jobs(struct work *work)
@@ -278,7 +323,8 @@ static enum cli_exit run_jobs(struct work *work)
         const uint64_t until_ns = long_wait_deadline_ns(idle_limit_ms(work->settings));
         enum mcomp_status status;
         do
-            status = mcomp_worker_take(work->worker, long_wait_remaining_ms(until_ns), &work->job, &work->queue, cli_timeout_ms(work->cli), &error);
+            status = mcomp_worker_take(work->worker, long_wait_remaining_ms(until_ns), &work->job, &work->queue,
+                                       cli_timeout_ms(work->cli), &error);
         while (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns));
         if (status == MCOMP_CANCELLED || status == MCOMP_NOT_FOUND)
             break;
@@ -296,7 +342,8 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
     struct mcomp_error error;
     bool has_warned = false;
     for (size_t i = 0; i < work->queue_count; i++) {
-        while (mcomp_jobs_open(grid, work->names[i], &queue_options, &work->queues[i], cli_timeout_ms(work->cli), &error) != MCOMP_OK) {
+        while (mcomp_jobs_open(grid, work->names[i], &queue_options, &work->queues[i], cli_timeout_ms(work->cli),
+                               &error) != MCOMP_OK) {
             if (!long_wait_is_outage(error.status) || !long_wait_pause_for_retry(until_ns))
                 return cli_fail(work->cli, &error, false);
             if (!has_warned)
@@ -304,8 +351,9 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
             has_warned = true;
         }
     }
-    return mcomp_worker_open(work->queues, work->queue_count, &work->options, &work->worker, &error) == MCOMP_OK ? CLI_DONE :
-           cli_fail(work->cli, &error, false);
+    return mcomp_worker_open(work->queues, work->queue_count, &work->options, &work->worker, &error) == MCOMP_OK
+               ? CLI_DONE
+               : cli_fail(work->cli, &error, false);
 }
 
 static enum cli_exit split_names(struct work *work)
@@ -329,19 +377,24 @@ static enum cli_exit check_settings(struct work *work)
 {
     const struct work_settings *settings = work->settings;
     const struct cli *cli = work->cli;
-    struct mcomp_backoff backoff = {.pause_ms = args_ceil_ms(settings->pause_ns), .max_pause_ms = args_ceil_ms(settings->max_pause_ns)};
+    struct mcomp_backoff backoff = {.pause_ms = args_ceil_ms(settings->pause_ns),
+                                    .max_pause_ms = args_ceil_ms(settings->max_pause_ns)};
     if (!cli->line || !cli->line[0])
         return cli_quit(cli, CLI_USAGE, "no command given: add it after --, as in 'mcomp jobs work NAME -- COMMAND'");
     if (!value_parse_real(settings->backoff, &backoff.factor) || !isfinite(backoff.factor) || backoff.factor < 1)
-        return cli_quit(cli, CLI_USAGE, "--backoff %s: write a number of at least 1, such as 2 or 1.5", settings->backoff);
+        return cli_quit(cli, CLI_USAGE, "--backoff %s: write a number of at least 1, such as 2 or 1.5",
+                        settings->backoff);
     if (settings->max_pause_ns == 0)
         return cli_quit(cli, CLI_USAGE, "--max-pause must be longer than 0; for no pause, use --pause 0");
     if (settings->lease_ns < NS_PER_S || settings->lease_ns > DAY_NS)
         return cli_quit(cli, CLI_USAGE, "--lease must be from 1s to 24h");
     if (settings->grace_ns > DAY_NS)
         return cli_quit(cli, CLI_USAGE, "--grace must be at most 24h");
-    work->options = (struct mcomp_worker_options){.lease_ms = (uint32_t)args_ceil_ms(settings->lease_ns), .backoff = backoff,
-                                                  .grace_ms = settings->grace_ns ? (uint32_t)args_ceil_ms(settings->grace_ns) : 1}; /* 0 is the default. */
+    /* 0 is the default. */
+    work->options =
+        (struct mcomp_worker_options){.lease_ms = (uint32_t)args_ceil_ms(settings->lease_ns),
+                                      .backoff = backoff,
+                                      .grace_ms = settings->grace_ns ? (uint32_t)args_ceil_ms(settings->grace_ns) : 1};
     return split_names(work);
 }
 

@@ -15,40 +15,61 @@ struct limiter_settings {
     bool strict;
 };
 
-#define NAME_OPERAND {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct limiter_settings, name), .help = "name of the limiter"}
+#define NAME_OPERAND \
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct limiter_settings, name), .help = "name of the limiter"}
 
 /* ---- allow, peek ---- */
 
 static const struct limiter_settings defaults = {.count = 1};
 static const struct arg_spec options[] = {
-    {.name = "count", .kind = ARG_COUNT, .value = "N", .min = 1, .max = UINT32_MAX, .offset = offsetof(struct limiter_settings, count),
+    {.name = "count",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .min = 1,
+     .max = UINT32_MAX,
+     .offset = offsetof(struct limiter_settings, count),
      .help = "ask for this many calls at once; default 1"},
-    {.name = "strict", .kind = ARG_FLAG, .offset = offsetof(struct limiter_settings, strict),
+    {.name = "strict",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct limiter_settings, strict),
      .help = "at most LIMIT in any period, instead of on average"},
 };
 static const struct arg_spec operands[] = {
     NAME_OPERAND,
     DICTIONARY_KEY_OPERAND(limiter_settings),
-    {.name = "LIMIT", .kind = ARG_COUNT, .min = 1, .max = UINT32_MAX, .offset = offsetof(struct limiter_settings, limit), .help = "calls allowed per period"},
-    {.name = "PERIOD", .kind = ARG_DURATION, .offset = offsetof(struct limiter_settings, period_ns), .help = "length of the period: 60s, 1h"},
+    {.name = "LIMIT",
+     .kind = ARG_COUNT,
+     .min = 1,
+     .max = UINT32_MAX,
+     .offset = offsetof(struct limiter_settings, limit),
+     .help = "calls allowed per period"},
+    {.name = "PERIOD",
+     .kind = ARG_DURATION,
+     .offset = offsetof(struct limiter_settings, period_ns),
+     .help = "length of the period: 60s, 1h"},
 };
 
 static enum cli_exit print_allowance(const struct cli *cli, const struct mcomp_allowance *allowance)
 {
     char wait[UNITS_TEXT_BYTES];
-    if (cli->json && !output_json(json_pack("{s:b, s:o, s:o}", "allowed", allowance->allowed, "left", output_json_number(allowance->left), "retry_after_ms",
+    if (cli->json && !output_json(json_pack("{s:b, s:o, s:o}", "allowed", allowance->allowed, "left",
+                                            output_json_number(allowance->left), "retry_after_ms",
                                             output_json_number(allowance->retry_after_ms))))
         return cli_json_done(cli, false);
     if (!cli->json && allowance->allowed)
         printf("allowed, %" PRIu32 " left\n", allowance->left);
     else if (!cli->json)
-        printf("denied, %" PRIu32 " left, try again in %s\n", allowance->left, units_format_duration(allowance->retry_after_ms * 1000000u, wait));
+        printf("denied, %" PRIu32 " left, try again in %s\n", allowance->left,
+               units_format_duration(allowance->retry_after_ms * 1000000u, wait));
     return allowance->allowed ? CLI_DONE : CLI_COMPARE_FAILED;
 }
 
-static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, const struct limiter_settings *settings, bool peek)
+static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, const struct limiter_settings *settings,
+                                 bool peek)
 {
-    const struct mcomp_limit limit = {.count = (uint32_t)settings->count, .most = (uint32_t)settings->limit, .period_ms = args_ceil_ms(settings->period_ns)};
+    const struct mcomp_limit limit = {.count = (uint32_t)settings->count,
+                                      .most = (uint32_t)settings->limit,
+                                      .period_ms = args_ceil_ms(settings->period_ns)};
     const size_t key_bytes = strlen(settings->key);
     struct mcomp_dict *dict = NULL;
     struct mcomp_allowance allowance;
@@ -60,8 +81,11 @@ static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, cons
     enum cli_exit code = dictionary_open(cli, grid, settings->name, !peek, &dict);
     if (code != CLI_DONE)
         return code;
-    enum mcomp_status status = peek ? mcomp_dict_peek(dict, settings->key, key_bytes, limit, settings->strict, &allowance, cli_timeout_ms(cli), &error) :
-        (settings->strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, settings->key, key_bytes, limit, &allowance, cli_timeout_ms(cli), &error);
+    enum mcomp_status status =
+        peek ? mcomp_dict_peek(dict, settings->key, key_bytes, limit, settings->strict, &allowance, cli_timeout_ms(cli),
+                               &error)
+             : (settings->strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, settings->key, key_bytes, limit,
+                                                                               &allowance, cli_timeout_ms(cli), &error);
     mcomp_dict_close(dict);
     return status == MCOMP_OK ? print_allowance(cli, &allowance) : cli_fail(cli, &error, false);
 }
@@ -114,10 +138,12 @@ static enum cli_exit run_reset(const struct cli *cli, struct mcomp *grid, const 
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
-    if (code == CLI_DONE && mcomp_dict_reset(dict, settings->key, strlen(settings->key), cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE &&
+        mcomp_dict_reset(dict, settings->key, strlen(settings->key), cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code == CLI_DONE && cli->json)
-        code = cli_json_done(cli, output_json(json_pack("{s:o}", "reset", output_json_bytes(settings->key, strlen(settings->key)))));
+        code = cli_json_done(
+            cli, output_json(json_pack("{s:o}", "reset", output_json_bytes(settings->key, strlen(settings->key)))));
     mcomp_dict_close(dict);
     return code;
 }

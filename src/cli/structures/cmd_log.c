@@ -22,14 +22,21 @@ struct settings {
     bool follow;
 };
 
-#define NAME_OPERAND {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the log"}
-#define AFTER_OPTION {.name = "after", .kind = ARG_COUNT, .value = "NUMBER", .max = INT64_MAX, .offset = offsetof(struct settings, after), \
-                      .help = "only those with higher numbers"}
+#define NAME_OPERAND \
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the log"}
+#define AFTER_OPTION                             \
+    {.name = "after",                            \
+     .kind = ARG_COUNT,                          \
+     .value = "NUMBER",                          \
+     .max = INT64_MAX,                           \
+     .offset = offsetof(struct settings, after), \
+     .help = "only those with higher numbers"}
 
 static const struct arg_spec name_operands[] = {NAME_OPERAND};
 
 /** Opens an event log, creating it if `create` is set. On CLI_DONE, the caller must close *log. */
-static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const char *name, bool create, struct mcomp_log **log)
+static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
+                              struct mcomp_log **log)
 {
     const struct mcomp_log_options options = {.must_exist = !create};
     struct mcomp_error error;
@@ -52,10 +59,18 @@ static const char *format_time(uint64_t time_ms, char text[TIME_BYTES])
 /* ---- append ---- */
 
 static const struct arg_spec append_options[] = {
-    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct settings, type), .help = "what programs get: default text"},
+    {.name = "type",
+     .kind = ARG_CHOICE,
+     .value = VALUE_CHOICES,
+     .offset = offsetof(struct settings, type),
+     .help = "what programs get: default text"},
 };
 static const struct arg_spec append_operands[] = {
-    NAME_OPERAND, {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct settings, text), .help = "what readers get, up to 60000 bytes"},
+    NAME_OPERAND,
+    {.name = "VALUE",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct settings, text),
+     .help = "what readers get, up to 60000 bytes"},
 };
 
 static enum cli_exit run_append(const struct cli *cli, struct mcomp *grid, const void *opaque)
@@ -117,9 +132,11 @@ static bool print_json(const struct mcomp_log_entry *entry)
     char time[TIME_BYTES];
     size_t bytes;
     char *text = value_text(&entry->value, &bytes);
-    bool printed = text && output_json_line(json_pack("{s:o, s:s, s:s, s:o}", "number", output_json_number(entry->number), "time",
-                                                      format_time(entry->time_ms, time), "type", value_type_name(&entry->value), "value",
-                                                      output_json_bytes(text, bytes)), stdout);
+    bool printed =
+        text && output_json_line(json_pack("{s:o, s:s, s:s, s:o}", "number", output_json_number(entry->number), "time",
+                                           format_time(entry->time_ms, time), "type", value_type_name(&entry->value),
+                                           "value", output_json_bytes(text, bytes)),
+                                 stdout);
     free(text);
     return printed;
 }
@@ -129,7 +146,8 @@ static int print_entry(void *arg, const struct mcomp_log_entry *entry)
 {
     struct printer *printer = arg;
     if (printer->cli->json || printer->is_list)
-        printer->code = (printer->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED; /* main() reports the write error. */
+        /* main() reports the write error. */
+        printer->code = (printer->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED;
     else
         printer->code = value_print(printer->cli, &entry->value);
     if (printer->code == CLI_DONE)
@@ -159,8 +177,8 @@ static enum cli_exit read_log(const struct cli *cli, struct mcomp *grid, const s
     struct mcomp_log *log = settings->follow ? await_log(cli, grid, settings->name) : NULL;
     struct mcomp_error error;
     printer.code = log ? CLI_DONE : open_log(cli, grid, settings->name, false, &log);
-    if (printer.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0, print_entry, &printer, cli_timeout_ms(cli),
-                                                   &error) != MCOMP_OK)
+    if (printer.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0,
+                                                   print_entry, &printer, cli_timeout_ms(cli), &error) != MCOMP_OK)
         printer.code = cli_fail(cli, &error, false);
     mcomp_log_close(log);
     return printer.code;
@@ -178,7 +196,11 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
 
 static const struct arg_spec read_options[] = {
     AFTER_OPTION,
-    {.name = "follow", .letter = 'f', .kind = ARG_FLAG, .offset = offsetof(struct settings, follow), .help = "then wait for new ones, until interrupted"},
+    {.name = "follow",
+     .letter = 'f',
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct settings, follow),
+     .help = "then wait for new ones, until interrupted"},
 };
 
 const struct command command_log_read = {
@@ -215,14 +237,17 @@ static enum cli_exit print_status(const struct cli *cli, const struct mcomp_log_
     uint64_t entries = state->last + 1 - state->first;
     unsigned percent = state->room_bytes ? (unsigned)(100 * state->used_bytes / state->room_bytes) : 0;
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:o}", "first", output_json_number(state->first), "last",
-                                                        output_json_number(state->last), "first_time",
-                                                        entries ? json_string(format_time(state->first_ms, time)) : json_null(), "used_bytes",
-                                                        output_json_number(state->used_bytes), "room_bytes", output_json_number(state->room_bytes))));
+        return cli_json_done(
+            cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:o}", "first", output_json_number(state->first), "last",
+                                       output_json_number(state->last), "first_time",
+                                       entries ? json_string(format_time(state->first_ms, time)) : json_null(),
+                                       "used_bytes", output_json_number(state->used_bytes), "room_bytes",
+                                       output_json_number(state->room_bytes))));
     if (entries == 0)
         printf("no entries; the next number is %" PRIu64 "\n", state->last + 1);
     else
-        printf("entries %" PRIu64 " to %" PRIu64 ", the oldest of %s, %u %% full\n", state->first, state->last, format_time(state->first_ms, time), percent);
+        printf("entries %" PRIu64 " to %" PRIu64 ", the oldest of %s, %u %% full\n", state->first, state->last,
+               format_time(state->first_ms, time), percent);
     return CLI_DONE;
 }
 

@@ -7,7 +7,8 @@
 #include "base/units.h"
 #include "cli/output/output.h"
 
-enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create, struct mcomp_dict **dict)
+enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
+                              struct mcomp_dict **dict)
 {
     struct mcomp_dict_options options = {.must_exist = !create};
     struct mcomp_error error;
@@ -19,11 +20,13 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
             return CLI_DONE;
     }
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' create it", name);
+        return cli_quit(cli, CLI_FAILED,
+                        "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' create it", name);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key, const struct mcomp_error *error, enum mcomp_status status)
+enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key,
+                                       const struct mcomp_error *error, enum mcomp_status status)
 {
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "%s has no key %s", name, key);
@@ -38,14 +41,16 @@ enum cli_exit dictionary_print_state(const struct cli *cli, struct mcomp_dict *d
     if (mcomp_dict_status(dict, &state, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:b, s:o, s:o, s:o, s:o, s:o}", "cache", state.cache, "entries",
-                                                        output_json_number(state.entries), "used_bytes", output_json_number(state.used_bytes), "room_bytes",
-                                                        output_json_number(state.room_bytes), "dropped", output_json_number(state.dropped), "parts",
-                                                        output_json_number(state.parts))));
+        return cli_json_done(
+            cli,
+            output_json(json_pack("{s:b, s:o, s:o, s:o, s:o, s:o}", "cache", state.cache, "entries",
+                                  output_json_number(state.entries), "used_bytes", output_json_number(state.used_bytes),
+                                  "room_bytes", output_json_number(state.room_bytes), "dropped",
+                                  output_json_number(state.dropped), "parts", output_json_number(state.parts))));
     if (state.parts > 1)
         (void)snprintf(parts, sizeof parts, ", in %" PRIu32 " parts", state.parts);
-    printf("%s: %" PRIu64 " entries, %s of %s used%s\n", state.cache ? "cache" : "dictionary", state.entries, units_format_bytes(state.used_bytes, used),
-           units_format_bytes(state.room_bytes, room), parts);
+    printf("%s: %" PRIu64 " entries, %s of %s used%s\n", state.cache ? "cache" : "dictionary", state.entries,
+           units_format_bytes(state.used_bytes, used), units_format_bytes(state.room_bytes, room), parts);
     if (state.cache)
         printf("%" PRIu64 " dropped to free space\n", state.dropped);
     return CLI_DONE;

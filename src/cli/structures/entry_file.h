@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads and writes dictionary entries as text: JSON lines, a single JSON object, or a two-column table. See docs/man/mcomp-dict.1. */
+/** Reads and writes dictionary entries as text: JSON lines, a single JSON object, or a two-column table. See
+ *  docs/man/mcomp-dict.1. */
 #ifndef CLI_STRUCTURES_ENTRY_FILE_H
 #define CLI_STRUCTURES_ENTRY_FILE_H
 
@@ -8,7 +9,8 @@
 #include "cli/output/out.h"
 #include "mcomp_dict.h"
 
-enum entry_format { ENTRY_JSON, ENTRY_CSV, ENTRY_CSV_SEMICOLON, ENTRY_TSV, ENTRY_BY_NAME }; /* The first four are in the same order as in ENTRY_FORMATS. */
+/* The first four are in the same order as in ENTRY_FORMATS. */
+enum entry_format { ENTRY_JSON, ENTRY_CSV, ENTRY_CSV_SEMICOLON, ENTRY_TSV, ENTRY_BY_NAME };
 #define ENTRY_FORMATS "json|csv|csv-semicolon|tsv"
 
 /** Returns `format`, or the format implied by the file extension if `format` is ENTRY_BY_NAME. */
@@ -24,48 +26,54 @@ struct entry_options {
     unsigned type; /* Type of the values in a table, an enum value_choice. */
 };
 
-/** Returns true if a table field needs a leading apostrophe to keep spreadsheets from evaluating it, that is, if it starts like a formula
- *  after any apostrophes and spaces. The reader strips one apostrophe from exactly those fields, so all strings round-trip. */
+/** Returns true if a table field needs a leading apostrophe to keep spreadsheets from evaluating it, that is, if it
+ *  starts like a formula after any apostrophes and spaces. The reader strips one apostrophe from exactly those fields,
+ *  so all strings round-trip. */
 bool entry_needs_apostrophe(const char *text, size_t bytes);
 
 #define ENTRY_READ_BYTES 65536u
 
 /** Streaming parser for entry files. Not thread-safe. A zeroed reader may be closed. */
 struct entry_reader {
-    int fd;             /* Borrowed. */
+    int fd; /* Borrowed. */
     enum entry_format format;
-    enum { OBJECT_NONE, OBJECT_START, OBJECT_INSIDE, OBJECT_END } object; /* Parser state if the file is a single JSON object. */
-    unsigned type;      /* Type of the values in a table, an enum value_choice. */
-    int separator;      /* Column separator. */
-    bool verbatim;      /* See struct entry_options. */
-    uint64_t suspect_apostrophes;  /* Apostrophes stripped from unquoted fields, which entry_write() never produces. */
-    bool separator_guessed; /* The separator is a guess that the first line has not confirmed yet. */
-    uint64_t line;      /* Line number, from 1, on which the last entry started. */
-    uint64_t lines;     /* Number of complete lines read. */
-    uint64_t bytes_read;     /* Bytes read from the file. */
-    int sys_errno;      /* errno from the last read, or 0. */
-    void (*idle)(void *arg); /* Optional callback, run before the reader blocks on a pipe. Set it after entry_reader_open(). */
+    /* Parser state if the file is a single JSON object. */
+    enum { OBJECT_NONE, OBJECT_START, OBJECT_INSIDE, OBJECT_END } object;
+    unsigned type;                /* Type of the values in a table, an enum value_choice. */
+    int separator;                /* Column separator. */
+    bool verbatim;                /* See struct entry_options. */
+    uint64_t suspect_apostrophes; /* Apostrophes stripped from unquoted fields, which entry_write() never produces. */
+    bool separator_guessed;       /* The separator is a guess that the first line has not confirmed yet. */
+    uint64_t line;                /* Line number, from 1, on which the last entry started. */
+    uint64_t lines;               /* Number of complete lines read. */
+    uint64_t bytes_read;          /* Bytes read from the file. */
+    int sys_errno;                /* errno from the last read, or 0. */
+    /* Optional callback, run before the reader blocks on a pipe. Set it after entry_reader_open(). */
+    void (*idle)(void *arg);
     void *idle_arg;
-    size_t at, end;     /* Unconsumed range of `buffer`. */
+    size_t at, end;                       /* Unconsumed range of `buffer`. */
     uint8_t buffer[ENTRY_READ_BYTES + 1]; /* Input buffer, always NUL-terminated. */
-    char *text;         /* Owned. Raw text of the current entry, or its fields. */
+    char *text;                           /* Owned. Raw text of the current entry, or its fields. */
     size_t bytes, capacity;
-    char *value;        /* Owned. The current value, if it had to be re-encoded. */
-    json_t *json;       /* Owned. Parsed JSON that the current entry points into. */
+    char *value;  /* Owned. The current value, if it had to be re-encoded. */
+    json_t *json; /* Owned. Parsed JSON that the current entry points into. */
 };
 
 /** Initializes the reader. The caller must call entry_reader_close() even on failure.
  *  Errors: INVALID_ARGUMENT if the file is not UTF-8 or its header does not have two columns; those of read(2). */
-MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options, struct err *err);
+MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options,
+                                               struct err *err);
 void entry_reader_close(struct entry_reader *reader);
 
 /** Reads the next entry, which is valid until the next call. Sets *more to false at the end of the file.
- *  Errors: INVALID_ARGUMENT if the entry in line reader->line is malformed, with the cause and a remedy; those of read(2);
- *  RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err);
+ *  Errors: INVALID_ARGUMENT if the entry in line reader->line is malformed, with the cause and a remedy; those of
+ *  read(2); RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,
+                                        struct err *err);
 
 /** Writes an entry so that entry_read() reproduces it. Tables do not preserve types and expiry times.
  *  Errors: INVALID_ARGUMENT if the format is a table and the key or value is not UTF-8; RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status entry_write(struct out *out, const struct entry_options *options, const struct mcomp_dict_entry *entry, struct err *err);
+MUST_CHECK enum mcomp_status entry_write(struct out *out, const struct entry_options *options,
+                                         const struct mcomp_dict_entry *entry, struct err *err);
 
 #endif

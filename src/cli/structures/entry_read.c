@@ -25,7 +25,9 @@ enum entry_format entry_format_of(unsigned format, const char *path)
 {
     if (format != ENTRY_BY_NAME)
         return (enum entry_format)format;
-    return ends_with(path, ".csv") ? ENTRY_CSV : ends_with(path, ".tsv") || ends_with(path, ".tab") ? ENTRY_TSV : ENTRY_JSON;
+    return ends_with(path, ".csv")                              ? ENTRY_CSV
+           : ends_with(path, ".tsv") || ends_with(path, ".tab") ? ENTRY_TSV
+                                                                : ENTRY_JSON;
 }
 
 /* ---- bytes ---- */
@@ -65,7 +67,8 @@ static int peek_byte(struct entry_reader *reader)
 static enum mcomp_status append_text(struct entry_reader *reader, const void *bytes, size_t count, struct err *err)
 {
     if (reader->bytes + count > ENTRY_BYTES_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is longer than 16 MiB: is a line end or a closing quote missing?");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it is longer than 16 MiB: is a line end or a closing quote missing?");
     if (reader->bytes + count >= reader->capacity) {
         size_t capacity = 2 * (reader->bytes + count) + 256;
         char *text = realloc(reader->text, capacity);
@@ -103,7 +106,9 @@ static enum mcomp_status read_quoted(struct entry_reader *reader, int *after, st
     for (;;) {
         int byte = next_byte(reader);
         if (byte == END_OF_FILE)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "the quote in line %" PRIu64 " is never closed: add the closing one, and double quotes within a field",
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "the quote in line %" PRIu64
+                           " is never closed: add the closing one, and double quotes within a field",
                            line);
         if (byte == '"' && (*after = next_byte(reader)) != '"')
             return MCOMP_OK;
@@ -135,10 +140,12 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct row_fiel
     bool quoted = byte == '"';
     if (quoted && status == MCOMP_OK)
         status = read_quoted(reader, &byte, err);
-    for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE; byte = next_byte(reader)) {
+    for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE;
+         byte = next_byte(reader)) {
         const char c = (char)byte;
         if (quoted)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text after the closing quote of a field: double each quote within a field");
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "there is text after the closing quote of a field: double each quote within a field");
         fields->other_separator |= byte == ';' || byte == '\t';
         status = append_text(reader, &c, 1, err);
     }
@@ -191,13 +198,19 @@ static enum mcomp_status read_columns(struct entry_reader *reader, struct row_fi
     if (status != MCOMP_OK)
         return status;
     if (fields->count == 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value after the key: if the columns have another separator, specify it with --format");
-    if (reader->separator_guessed && fields->other_separator) /* For example, "apple;0,3" has two columns with either separator. */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: specify the column separator with "
-                                                    "--format csv, csv-semicolon or tsv");
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "there is no value after the key: if the columns have another separator, specify it with --format");
+    /* For example, "apple;0,3" has two columns with either separator. */
+    if (reader->separator_guessed && fields->other_separator)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it has a comma, and also a semicolon or a tab: specify the column separator with "
+                       "--format csv, csv-semicolon or tsv");
     if (fields->count > 2)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
-                       fields->count);
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
+            fields->count);
     reader->separator_guessed = false;
     return MCOMP_OK;
 }
@@ -207,7 +220,8 @@ static void parse_separator_line(struct entry_reader *reader)
 {
     static const char name[] = "sep=";
     const size_t bytes = sizeof name - 1;
-    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") && fill_buffer(reader)) {
+    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") &&
+           fill_buffer(reader)) {
     }
     const char *text = (const char *)reader->buffer + reader->at;
     if (strncmp(text, name, bytes) != 0 || strspn(text + bytes, ",;\t") != 1 || strspn(text + bytes + 1, "\r\n") == 0)
@@ -217,8 +231,8 @@ static void parse_separator_line(struct entry_reader *reader)
     reader->at += bytes + 1; /* Skipping the declaration leaves an empty line, which is ignored later. */
 }
 
-/** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma. Spreadsheets save such files where
- *  numbers have a decimal comma. */
+/** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma.
+ *  Spreadsheets save such files where numbers have a decimal comma. */
 static void detect_separator(struct entry_reader *reader)
 {
     bool quoted = false, comma = false, semicolon = false, tab = false;
@@ -237,7 +251,8 @@ static void detect_separator(struct entry_reader *reader)
     reader->separator_guessed = false;
 }
 
-static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,
+                                  struct err *err)
 {
     struct row_fields fields;
     char quoted[TEXT_QUOTE_BYTES];
@@ -246,11 +261,14 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
     if (!*more)
         return status;
     if (text_utf8_prefix(reader->text, reader->bytes) < reader->bytes)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
     const char *value = reader->text + fields.begin[1];
     *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
     if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type given by --type", text_quote(value, quoted));
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type given by --type",
+                       text_quote(value, quoted));
     return MCOMP_OK;
 }
 
@@ -275,7 +293,8 @@ static enum mcomp_status read_line(struct entry_reader *reader, struct err *err)
     return check_read_error(reader, err);
 }
 
-static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,
+                                   struct err *err)
 {
     enum mcomp_status status;
     size_t blank;
@@ -288,11 +307,14 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
             return status;
     } while (!*more);
     if (reader->text[blank] == '[')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it begins a list: write each entry on a line of its own, as with jq -c '.[]'");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it begins a list: write each entry on a line of its own, as with jq -c '.[]'");
     if (reader->text[blank] == '{' && blank + 1 + strspn(reader->text + blank + 1, " \t\r") == reader->bytes)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "an entry goes on over several lines: write each on one line, as with jq -c");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "an entry goes on over several lines: write each on one line, as with jq -c");
     if (reader->text[blank] != '{')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it does not begin with {\"key\": ...: if the file is a table, use --format csv or tsv");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it does not begin with {\"key\": ...: if the file is a table, use --format csv or tsv");
     return entry_json_decode(reader, entry, err);
 }
 
@@ -315,8 +337,10 @@ static bool has_name(const char *name, const char *expected)
 /** Records a member name in the summary. `name` points past the opening quote. */
 static void record_name(struct json_object_summary *object, const char *name)
 {
-    bool is_key = has_name(name, "key") || has_name(name, "key_base64"), is_value = has_name(name, "value") || has_name(name, "base64");
-    bool of_entry = is_key || is_value || has_name(name, "type") || has_name(name, "left_ms") || has_name(name, "left_ms_str");
+    bool is_key = has_name(name, "key") || has_name(name, "key_base64"),
+         is_value = has_name(name, "value") || has_name(name, "base64");
+    bool of_entry =
+        is_key || is_value || has_name(name, "type") || has_name(name, "left_ms") || has_name(name, "left_ms_str");
     object->begins_as_entry |= object->names++ == 0 && of_entry;
     object->has_other_name |= !of_entry;
     object->has_key |= is_key;
@@ -346,8 +370,8 @@ static struct json_object_summary scan_first_object(const char *at)
     return object;
 }
 
-/** Returns true if the file is a single object that maps keys to values, or false if it has one entry per line. Sets *known to false if
- *  more input could change the result. */
+/** Returns true if the file is a single object that maps keys to values, or false if it has one entry per line. Sets
+ *  *known to false if more input could change the result. */
 static bool is_single_json_object(const struct entry_reader *reader, bool *known)
 {
     const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS);
@@ -356,7 +380,8 @@ static bool is_single_json_object(const struct entry_reader *reader, bool *known
         return false;
     const struct json_object_summary object = scan_first_object(begin);
     const char *next = object.after ? object.after + strspn(object.after, BLANKS) : "";
-    bool may_have_key = object.has_key || (!object.after && !object.has_other_name); /* In a truncated buffer, "key" may still follow a long value. */
+    /* In a truncated buffer, "key" may still follow a long value. */
+    bool may_have_key = object.has_key || (!object.after && !object.has_other_name);
     bool is_entry = object.begins_as_entry && (object.has_lines ? object.has_key && object.has_value : may_have_key);
     *known = (is_entry && object.after) || *next;
     return !is_entry && *next != '{'; /* A second object implies JSON lines with wrong member names. */
@@ -376,7 +401,9 @@ static int next_token(struct entry_reader *reader)
 static enum mcomp_status fail_incomplete(const struct entry_reader *reader, struct err *err)
 {
     enum mcomp_status status = check_read_error(reader, err);
-    return status == MCOMP_OK ? err_set(err, MCOMP_INVALID_ARGUMENT, "a closing quote or brace is missing: is the file complete?") : status;
+    return status == MCOMP_OK
+               ? err_set(err, MCOMP_INVALID_ARGUMENT, "a closing quote or brace is missing: is the file complete?")
+               : status;
 }
 
 /** Appends a JSON string, including its quotes, to reader->text. The opening quote has already been consumed. */
@@ -395,7 +422,8 @@ static enum mcomp_status append_string(struct entry_reader *reader, struct err *
     return status;
 }
 
-/** Appends a JSON value to reader->text, keeping whitespace only between two literals. Sets *end to the comma or brace that follows it. */
+/** Appends a JSON value to reader->text, keeping whitespace only between two literals. Sets *end to the comma or brace
+ *  that follows it. */
 static enum mcomp_status append_value(struct entry_reader *reader, int *end, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
@@ -434,8 +462,8 @@ static enum mcomp_status append_member_value(struct entry_reader *reader, struct
     return status == MCOMP_OK ? append_text(reader, "}", 1, err) : status;
 }
 
-/** Rewrites an object member as a JSON-lines entry and decodes it. The name's opening quote has already been consumed. Errors mention the
- *  key, because the whole file may be one line. */
+/** Rewrites an object member as a JSON-lines entry and decodes it. The name's opening quote has already been consumed.
+ *  Errors mention the key, because the whole file may be one line. */
 static enum mcomp_status decode_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
@@ -454,7 +482,8 @@ static enum mcomp_status decode_member(struct entry_reader *reader, struct mcomp
     return err_wrap(err, status, "key %s", text_quote(reader->text + strlen(BEFORE_KEY) + 1, quoted));
 }
 
-static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,
+                                     struct err *err)
 {
     bool first = reader->object == OBJECT_START;
     int byte = next_token(reader);
@@ -474,21 +503,25 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
     if (byte == END_OF_FILE)
         return fail_incomplete(reader, err);
     if (byte != '"')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, byte == '}' ? "there is a comma before the closing brace: remove it"
-                                                                : "there is no key in quotes, as in {\"ana\": 1, \"bob\": 2}");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       byte == '}' ? "there is a comma before the closing brace: remove it"
+                                   : "there is no key in quotes, as in {\"ana\": 1, \"bob\": 2}");
     return decode_member(reader, entry, err);
 }
 
 /* ---- entry points ---- */
 
-enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options, struct err *err)
+enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options,
+                                    struct err *err)
 {
     struct row_fields names;
-    *reader = (struct entry_reader){.fd = fd, .format = options->format, .type = options->type, .verbatim = options->verbatim};
+    *reader = (struct entry_reader){
+        .fd = fd, .format = options->format, .type = options->type, .verbatim = options->verbatim};
     while (reader->end < 3 && fill_buffer(reader)) {
     }
     if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
     if (reader->end >= 3 && memcmp(reader->buffer, "\xef\xbb\xbf", 3) == 0)
         reader->at = 3;
     if (options->format == ENTRY_JSON) {

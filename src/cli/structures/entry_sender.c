@@ -6,12 +6,13 @@
 
 #include "client/structures/open.h"
 
-enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_RESEND }; /* SLOT_RESEND: resend after the dictionary has been reopened or grown. */
+/* SLOT_RESEND: resend after the dictionary has been reopened or grown. */
+enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_RESEND };
 
 struct slot {
     struct entry_sender *sender;
     enum slot_state state;
-    uint64_t hash;                 /* Hash of the key. */
+    uint64_t hash; /* Hash of the key. */
     uint64_t number;
     struct mcomp_dict_entry entry; /* Its key and value point into `bytes`. */
     char *bytes;                   /* Owned. */
@@ -57,10 +58,11 @@ static void send_slot(struct slot *slot)
     struct mcomp_error error;
     slot->state = SLOT_SENT;
     enum mcomp_status status = entry->value.type == MCOMP_VALUE_NONE
-                                   ? mcomp_queue_dict_remove(sender->queue, sender->dict, entry->key, entry->key_bytes, NULL, sender->timeout_ms, on_response,
-                                                             slot, &error)
-                                   : mcomp_queue_dict_put(sender->queue, sender->dict, entry->key, entry->key_bytes, entry->value, entry->left_ms,
-                                                          sender->condition, NULL, sender->timeout_ms, on_response, slot, &error);
+                                   ? mcomp_queue_dict_remove(sender->queue, sender->dict, entry->key, entry->key_bytes,
+                                                             NULL, sender->timeout_ms, on_response, slot, &error)
+                                   : mcomp_queue_dict_put(sender->queue, sender->dict, entry->key, entry->key_bytes,
+                                                          entry->value, entry->left_ms, sender->condition, NULL,
+                                                          sender->timeout_ms, on_response, slot, &error);
     if (status == MCOMP_OK)
         return;
     slot->state = SLOT_FREE;
@@ -97,7 +99,8 @@ static void wait_for_responses(struct entry_sender *sender)
         resend_aborted(sender);
 }
 
-/** Returns a free slot. First waits for any in-flight update with the same key hash, so that the last update to a key wins. */
+/** Returns a free slot. First waits for any in-flight update with the same key hash, so that the last update to a key
+ *  wins. */
 static struct slot *find_slot(struct entry_sender *sender, uint64_t hash)
 {
     for (;;) {
@@ -157,13 +160,15 @@ const struct entry_sender_stats *entry_sender_result(const struct entry_sender *
     return &sender->stats;
 }
 
-enum mcomp_status entry_sender_open(struct entry_sender **out, const struct cli *cli, struct mcomp *grid, struct mcomp_dict *dict,
-                                    enum mcomp_put_condition condition, struct mcomp_error *error)
+enum mcomp_status entry_sender_open(struct entry_sender **out, const struct cli *cli, struct mcomp *grid,
+                                    struct mcomp_dict *dict, enum mcomp_put_condition condition,
+                                    struct mcomp_error *error)
 {
     struct entry_sender *sender = calloc(1, sizeof *sender);
     *out = NULL;
     if (!sender) {
-        *error = (struct mcomp_error){.status = MCOMP_RESOURCE_EXHAUSTED, .node = MCOMP_NO_NODE, .text = "out of memory"};
+        *error =
+            (struct mcomp_error){.status = MCOMP_RESOURCE_EXHAUSTED, .node = MCOMP_NO_NODE, .text = "out of memory"};
         return error->status;
     }
     sender->timeout_ms = cli_timeout_ms(cli);

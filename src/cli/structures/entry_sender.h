@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Pipelines updates to a dictionary. Each update is applied independently, but updates to the same key stay in order. */
+/** Pipelines updates to a dictionary. Each update is applied independently, but updates to the same key stay in
+ *  order. */
 #ifndef CLI_STRUCTURES_ENTRY_SENDER_H
 #define CLI_STRUCTURES_ENTRY_SENDER_H
 
@@ -20,11 +21,12 @@ struct entry_sender_stats {
 };
 
 /** Creates a sender, which borrows `dict`. Errors: RESOURCE_EXHAUSTED; those of mcomp_queue_open(). */
-MUST_CHECK enum mcomp_status entry_sender_open(struct entry_sender **sender, const struct cli *cli, struct mcomp *grid, struct mcomp_dict *dict,
-                                               enum mcomp_put_condition condition, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status entry_sender_open(struct entry_sender **sender, const struct cli *cli, struct mcomp *grid,
+                                               struct mcomp_dict *dict, enum mcomp_put_condition condition,
+                                               struct mcomp_error *error);
 
-/** Sends a copy of the entry. A value of type NONE removes the key. `number` identifies the update in errors and must not be 0. May block
- *  until earlier updates complete. Returns false if out of memory. */
+/** Sends a copy of the entry. A value of type NONE removes the key. `number` identifies the update in errors and must
+ *  not be 0. May block until earlier updates complete. Returns false if out of memory. */
 MUST_CHECK bool entry_sender_put(struct entry_sender *sender, const struct mcomp_dict_entry *entry, uint64_t number);
 
 /** Waits for all updates in flight to complete. */

@@ -14,7 +14,8 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
-#define PLAIN_DEPTH_MAX 1000u /* Maximum nesting of an embedded value. The JSON parser's limit is 2048, and the entry adds one level. */
+/* Maximum nesting of an embedded value. The JSON parser's limit is 2048, and the entry adds one level. */
+#define PLAIN_DEPTH_MAX 1000u
 
 static int write_out(const char *data, size_t bytes, void *out)
 {
@@ -43,7 +44,8 @@ static void put_base64(struct out *out, const void *data, size_t bytes)
 }
 
 /** Writes `prefix`, then `name` and a JSON string if the data is UTF-8, or `base64_name` and base64 otherwise. */
-static void put_text(struct out *out, const char *prefix, const char *name, const char *base64_name, const void *data, size_t bytes)
+static void put_text(struct out *out, const char *prefix, const char *name, const char *base64_name, const void *data,
+                     size_t bytes)
 {
     char *text = quote(data, bytes);
     out_text(out, prefix);
@@ -66,7 +68,8 @@ static bool exceeds_depth(json_t *json, unsigned depth)
     return deeper;
 }
 
-/** Returns true if a JSON value can be embedded as is. Strings and numbers cannot, because they would be read back as another type. */
+/** Returns true if a JSON value can be embedded as is. Strings and numbers cannot, because they would be read back as
+ *  another type. */
 static bool is_plain_json(const struct mcomp_value *value, bool *valid)
 {
     json_error_t error;
@@ -150,7 +153,8 @@ static bool starts_with(const char *text, size_t bytes, const char *start)
 /** Returns true for texts such as -5, -0.25, -0,25 and -1e-07. */
 static bool is_negative_number(const char *text, size_t bytes)
 {
-    bool number = bytes > 1 && text[0] == '-' && isdigit((unsigned char)text[1]) && isdigit((unsigned char)text[bytes - 1]);
+    bool number =
+        bytes > 1 && text[0] == '-' && isdigit((unsigned char)text[1]) && isdigit((unsigned char)text[bytes - 1]);
     for (size_t i = 2; i < bytes && number; i++)
         number = isdigit((unsigned char)text[i]) || (text[i] && strchr(text[i - 1] == 'e' ? "+-" : ".,e", text[i]));
     return number;
@@ -159,7 +163,8 @@ static bool is_negative_number(const char *text, size_t bytes)
 bool entry_needs_apostrophe(const char *text, size_t bytes)
 {
     /* Some locales accept the full-width forms of = + - @. */
-    static const char *const starts[] = {"=", "+", "-", "@", "\t", "\r", "\n", "\xef\xbc\x9d", "\xef\xbc\x8b", "\xef\xbc\x8d", "\xef\xbc\xa0"};
+    static const char *const starts[] = {
+        "=", "+", "-", "@", "\t", "\r", "\n", "\xef\xbc\x9d", "\xef\xbc\x8b", "\xef\xbc\x8d", "\xef\xbc\xa0"};
     for (; bytes > 0 && (*text == '\'' || *text == ' ' || *text == 0); bytes--)
         text++;
     for (size_t i = 0; i < sizeof starts / sizeof *starts; i++) {
@@ -180,9 +185,11 @@ static bool needs_quotes(char separator, const char *data, size_t bytes)
     return quoted;
 }
 
-static void put_field(struct out *out, const struct entry_options *options, char separator, const char *data, size_t bytes)
+static void put_field(struct out *out, const struct entry_options *options, char separator, const char *data,
+                      size_t bytes)
 {
-    bool apostrophe = !options->verbatim && entry_needs_apostrophe(data, bytes), quoted = apostrophe || needs_quotes(separator, data, bytes);
+    bool apostrophe = !options->verbatim && entry_needs_apostrophe(data, bytes),
+         quoted = apostrophe || needs_quotes(separator, data, bytes);
     out_text(out, apostrophe ? "\"'" : quoted ? "\"" : "");
     for (const char *end = data + bytes; data < end;) {
         const char *quote = memchr(data, '"', (size_t)(end - data)), *to = quote ? quote + 1 : end;
@@ -196,7 +203,8 @@ static void put_field(struct out *out, const struct entry_options *options, char
     out_text(out, quoted ? "\"" : "");
 }
 
-enum mcomp_status entry_write(struct out *out, const struct entry_options *options, const struct mcomp_dict_entry *entry, struct err *err)
+enum mcomp_status entry_write(struct out *out, const struct entry_options *options,
+                              const struct mcomp_dict_entry *entry, struct err *err)
 {
     const char separator = options->format == ENTRY_TSV ? '\t' : options->format == ENTRY_CSV ? ',' : ';';
     char key[TEXT_QUOTE_BYTES];
@@ -208,7 +216,8 @@ enum mcomp_status entry_write(struct out *out, const struct entry_options *optio
     char *value = value_text(&entry->value, &bytes);
     if (!value)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    bool is_text = text_utf8_prefix(entry->key, entry->key_bytes) == entry->key_bytes && text_utf8_prefix(value, bytes) == bytes;
+    bool is_text =
+        text_utf8_prefix(entry->key, entry->key_bytes) == entry->key_bytes && text_utf8_prefix(value, bytes) == bytes;
     if (is_text) {
         put_field(out, options, separator, entry->key, entry->key_bytes);
         out_put(out, &separator, 1);
@@ -219,6 +228,8 @@ enum mcomp_status entry_write(struct out *out, const struct entry_options *optio
     if (is_text)
         return MCOMP_OK;
     (void)text_escape(key, sizeof key, entry->key, entry->key_bytes);
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the entry \"%s\" has bytes that are not UTF-8, which a table cannot hold: save the dictionary with "
-                   "--format json", key);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "the entry \"%s\" has bytes that are not UTF-8, which a table cannot hold: save the dictionary with "
+                   "--format json",
+                   key);
 }

@@ -31,7 +31,8 @@ struct launch {
     char variables[VARIABLES][VARIABLE_BYTES];
 };
 
-/** Stores the value in an anonymous file. Unlike a pipe, that cannot block the worker if the command does not read it. Returns 0 or an errno value. */
+/** Stores the value in an anonymous file. Unlike a pipe, that cannot block the worker if the command does not read it.
+ *  Returns 0 or an errno value. */
 static int create_input(const struct mcomp_value *value, int *fd)
 {
     size_t bytes, written = 0;
@@ -47,7 +48,8 @@ static int create_input(const struct mcomp_value *value, int *fd)
     return error;
 }
 
-/** Builds a copy of the environment with the job's variables. setenv() is not safe while the library's threads run. Returns 0 or ENOMEM. */
+/** Builds a copy of the environment with the job's variables. setenv() is not safe while the library's threads run.
+ *  Returns 0 or ENOMEM. */
 static int build_environment(struct launch *launch, const char *queue, const struct mcomp_job *job)
 {
     size_t count = 0;
@@ -85,8 +87,9 @@ static _Noreturn void exec_command(const struct launch *launch, pid_t parent)
         (void)signal(changed[i], SIG_DFL);
     }
     (void)prctl(PR_SET_PDEATHSIG, (long)SIGKILL, 0L, 0L, 0L);
-    if (getppid() == parent && dup2(launch->stdin_fd, STDIN_FILENO) >= 0 && dup2(launch->stdout_fd, STDOUT_FILENO) >= 0 &&
-        dup2(launch->stderr_pipe[1], STDERR_FILENO) >= 0 && sigprocmask(SIG_SETMASK, &none, NULL) == 0)
+    if (getppid() == parent && dup2(launch->stdin_fd, STDIN_FILENO) >= 0 &&
+        dup2(launch->stdout_fd, STDOUT_FILENO) >= 0 && dup2(launch->stderr_pipe[1], STDERR_FILENO) >= 0 &&
+        sigprocmask(SIG_SETMASK, &none, NULL) == 0)
         (void)execvpe(launch->line[0], launch->line, launch->environment);
     int error = errno;
     (void)!write(launch->errno_pipe[1], &error, sizeof error);
@@ -118,7 +121,8 @@ static int spawn(struct launch *launch, pid_t *pid)
     return error;
 }
 
-int job_process_start(struct job_process *process, char *const *line, const char *queue, const struct mcomp_job *job, int stdout_fd)
+int job_process_start(struct job_process *process, char *const *line, const char *queue, const struct mcomp_job *job,
+                      int stdout_fd)
 {
     struct launch launch = {.line = line, .stdout_fd = stdout_fd, .stderr_pipe = {-1, -1}, .errno_pipe = {-1, -1}};
     *process = (struct job_process){0};
@@ -151,7 +155,8 @@ size_t job_process_read_stderr(struct job_process *process, char *data, size_t c
     if (count <= 0)
         return 0;
     size_t added = (size_t)count < sizeof process->tail ? (size_t)count : sizeof process->tail;
-    size_t retained = process->tail_bytes < sizeof process->tail - added ? process->tail_bytes : sizeof process->tail - added;
+    size_t retained =
+        process->tail_bytes < sizeof process->tail - added ? process->tail_bytes : sizeof process->tail - added;
     memmove(process->tail, process->tail + process->tail_bytes - retained, retained);
     memcpy(process->tail + retained, data + (size_t)count - added, added);
     process->tail_bytes = retained + added;
@@ -190,8 +195,9 @@ void job_process_format_error(const struct job_process *process, char text[MCOMP
     while (end > start && (end[-1] == '\n' || end[-1] == '\r' || end[-1] == ' '))
         end--;
     bool exited = WIFEXITED(process->status);
-    size_t used = (size_t)snprintf(text, MCOMP_JOB_ERROR_MAX + 1, "%s %d%s", exited ? "exit status" : "killed by signal",
-                                   exited ? WEXITSTATUS(process->status) : WTERMSIG(process->status), start < end ? ": " : "");
+    size_t used =
+        (size_t)snprintf(text, MCOMP_JOB_ERROR_MAX + 1, "%s %d%s", exited ? "exit status" : "killed by signal",
+                         exited ? WEXITSTATUS(process->status) : WTERMSIG(process->status), start < end ? ": " : "");
     for (; start < end; start++)
         text[used++] = (char)(*start ? *start : '?');
     text[used] = 0;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The child process that "mcomp jobs work" starts for one job. It runs in its own session, so that Ctrl-C reaches only the worker, and so
- *  that it can be signalled together with its children. It is killed if the worker dies. Use these functions only on the main thread. */
+/** The child process that "mcomp jobs work" starts for one job. It runs in its own session, so that Ctrl-C reaches only
+ *  the worker, and so that it can be signalled together with its children. It is killed if the worker dies. Use these
+ *  functions only on the main thread. */
 #ifndef CLI_STRUCTURES_JOB_PROCESS_H
 #define CLI_STRUCTURES_JOB_PROCESS_H
 
@@ -13,17 +14,20 @@
 
 struct job_process {
     pid_t pid;
-    int stderr_fd;                     /* Read end of the pipe for its standard error, or -1 after the end of the output. */
-    int status;                        /* Wait status, set by job_process_finish(). */
+    int stderr_fd; /* Read end of the pipe for its standard error, or -1 after the end of the output. */
+    int status;    /* Wait status, set by job_process_finish(). */
     char tail[JOB_PROCESS_TAIL_BYTES]; /* The end of its standard error. */
     size_t tail_bytes;
 };
 
-/** Starts `line` without a shell, with the job's value on standard input and its details in MCOMP_JOB_* variables. Its standard output goes to
- *  `stdout_fd`. Returns 0 or an errno value. After 0, the caller must call job_process_finish(). */
-int job_process_start(struct job_process *process, char *const *line, const char *queue, const struct mcomp_job *job, int stdout_fd);
+/** Starts `line` without a shell, with the job's value on standard input and its details in MCOMP_JOB_* variables. Its
+ *  standard output goes to `stdout_fd`. Returns 0 or an errno value. After 0, the caller must call
+ *  job_process_finish(). */
+int job_process_start(struct job_process *process, char *const *line, const char *queue, const struct mcomp_job *job,
+                      int stdout_fd);
 
-/** Reads up to `capacity` bytes of the process's standard error, and retains its end. Does not wait. Returns the number of bytes. */
+/** Reads up to `capacity` bytes of the process's standard error, and retains its end. Does not wait. Returns the number
+ *  of bytes. */
 size_t job_process_read_stderr(struct job_process *process, char *data, size_t capacity);
 
 /** Returns true if the process has exited. Does not wait. Its id stays reserved until job_process_finish(). */

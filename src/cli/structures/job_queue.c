@@ -40,8 +40,8 @@ static void visit_if_wanted(void *arg, const struct mcomp_job_info *info)
     search->visitor(search->arg, info);
 }
 
-enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor, void *arg, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor, void *arg,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_job_info info = {0};
     enum mcomp_status status = mcomp_jobs_get(jobs, number, &info, timeout_ms, error);
@@ -64,8 +64,8 @@ enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcom
 
 const char *job_state_name(enum mcomp_job_state state)
 {
-    static const char *const names[] = {"unknown", [MCOMP_JOB_WAITING] = "waiting", [MCOMP_JOB_DELAYED] = "delayed", [MCOMP_JOB_TAKEN] = "taken",
-                                        [MCOMP_JOB_FAILED] = "failed"};
+    static const char *const names[] = {"unknown", [MCOMP_JOB_WAITING] = "waiting", [MCOMP_JOB_DELAYED] = "delayed",
+                                        [MCOMP_JOB_TAKEN] = "taken", [MCOMP_JOB_FAILED] = "failed"};
     return names[(unsigned)state < sizeof names / sizeof *names ? state : 0];
 }
 
@@ -76,12 +76,13 @@ json_t *job_json(const struct mcomp_job_info *info)
     char *text = value_text(&job->value, &bytes);
     if (!text)
         return NULL;
-    json_t *json = json_pack("{s:o, s:s, s:i, s:o, s:s, s:o, s:o, s:o, s:o}", "number", output_json_number(job->number), "state", job_state_name(job->state),
-                             "attempts", (int)job->attempts, "due_ms", output_json_number(job->due_ms), "type", value_type_name(&job->value),
-                             "value", output_json_bytes(text, bytes),
-                             "key", info->key_bytes ? output_json_bytes(info->key, info->key_bytes) : json_null(),
-                             "error", info->error[0] ? output_json_bytes(info->error, strlen(info->error)) : json_null(),
-                             "failed_at_ms", info->failed_at_ms ? output_json_number(info->failed_at_ms) : json_null());
+    json_t *json =
+        json_pack("{s:o, s:s, s:i, s:o, s:s, s:o, s:o, s:o, s:o}", "number", output_json_number(job->number), "state",
+                  job_state_name(job->state), "attempts", (int)job->attempts, "due_ms", output_json_number(job->due_ms),
+                  "type", value_type_name(&job->value), "value", output_json_bytes(text, bytes), "key",
+                  info->key_bytes ? output_json_bytes(info->key, info->key_bytes) : json_null(), "error",
+                  info->error[0] ? output_json_bytes(info->error, strlen(info->error)) : json_null(), "failed_at_ms",
+                  info->failed_at_ms ? output_json_number(info->failed_at_ms) : json_null());
     free(text);
     return json;
 }

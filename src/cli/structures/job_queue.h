@@ -12,11 +12,23 @@
 #define JOB_QUEUE_PAGE_JOBS 1000u /* Jobs per page when reading a whole queue. */
 
 /* Arguments of several commands. `settings` is the tag of the command's settings struct. */
-#define JOB_QUEUE_NAME_OPERAND(settings) {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the queue"}
-#define JOB_QUEUE_NUMBER_OPERAND(settings, text) \
-    {.name = "NUMBER", .kind = ARG_COUNT, .min = 1, .max = INT64_MAX, .optional = true, .offset = offsetof(struct settings, number), .help = (text)}
-#define JOB_QUEUE_ATTEMPTS_OPTION(settings) \
-    {.name = "attempts", .kind = ARG_COUNT, .value = "N", .min = 1, .max = 10000, .offset = offsetof(struct settings, attempts), \
+#define JOB_QUEUE_NAME_OPERAND(settings) \
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the queue"}
+#define JOB_QUEUE_NUMBER_OPERAND(settings, text)  \
+    {.name = "NUMBER",                            \
+     .kind = ARG_COUNT,                           \
+     .min = 1,                                    \
+     .max = INT64_MAX,                            \
+     .optional = true,                            \
+     .offset = offsetof(struct settings, number), \
+     .help = (text)}
+#define JOB_QUEUE_ATTEMPTS_OPTION(settings)         \
+    {.name = "attempts",                            \
+     .kind = ARG_COUNT,                             \
+     .value = "N",                                  \
+     .min = 1,                                      \
+     .max = 10000,                                  \
+     .offset = offsetof(struct settings, attempts), \
      .help = "if the queue is created: jobs fail after this many\nattempts; default 5"}
 
 /** Reports an error of mcomp_jobs_open(), and returns the exit code. */
@@ -25,9 +37,10 @@ enum cli_exit job_queue_report_open_error(const struct cli *cli, const char *nam
 /** Opens an existing queue. Reports any error. On CLI_DONE, the caller must close *jobs. */
 enum cli_exit job_queue_open(const struct cli *cli, struct mcomp *grid, const char *name, struct mcomp_jobs **jobs);
 
-/** Calls `visitor` for the job with this number. Scans the queue if its node cannot look up jobs. Errors: those of mcomp_jobs_get(). */
-MUST_CHECK enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor, void *arg, uint32_t timeout_ms,
-                                             struct mcomp_error *error);
+/** Calls `visitor` for the job with this number. Scans the queue if its node cannot look up jobs. Errors: those of
+ *  mcomp_jobs_get(). */
+MUST_CHECK enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor,
+                                             void *arg, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Returns "waiting", "delayed", "taken" or "failed". */
 const char *job_state_name(enum mcomp_job_state state);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Identifies the dictionary, cache, job queue or event log in a region by reading its raw bytes. This also works on a served snapshot. */
+/** Identifies the dictionary, cache, job queue or event log in a region by reading its raw bytes. This also works on a
+ *  served snapshot. */
 #ifndef CLI_STRUCTURES_STRUCTURE_H
 #define CLI_STRUCTURES_STRUCTURE_H
 
@@ -20,35 +21,41 @@ enum structure_kind {
 
 struct structure {
     enum structure_kind kind;
-    uint64_t entries;      /* Number of entries or jobs. */
-    uint64_t used_bytes;   /* Space used by the entries. */
+    uint64_t entries;    /* Number of entries or jobs. */
+    uint64_t used_bytes; /* Space used by the entries. */
     uint64_t room_bytes;
-    uint32_t parts;        /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region only. */
+    /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region
+     * only. */
+    uint32_t parts;
     bool is_part;          /* The region is the first part of a multi-node dictionary, or any part with a hash range. */
     uint64_t dropped;      /* Entries that a cache or log evicted to free space. */
     bool is_damaged;       /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
     uint64_t damaged_at;   /* Grid address of the first corruption found. */
     bool holds_other_data; /* The region is named like a structure but holds other data. `kind` is NONE. */
-    bool is_suspect;       /* The region, or another part of its dictionary, is suspect. Set only by suspects_inspect_regions(). */
-    enum mcomp_status read_status; /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
+    /* The region, or another part of its dictionary, is suspect. Set only by suspects_inspect_regions(). */
+    bool is_suspect;
+    /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
+    enum mcomp_status read_status;
 };
 
 /** Returns the kind of structure that the region's name implies. Caches count as STRUCTURE_DICTIONARY. */
 enum structure_kind structure_kind_from_name(const struct mcomp_region_info *region);
 
-/** Inspects the structure in a region, reading 24 bytes per 64 KiB in use. Reads nothing unless the region is named like a structure. If
- *  entries may have expired, asks the node to count them. Errors: those of mcomp_read(). */
-MUST_CHECK enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
-                                            struct mcomp_error *error);
+/** Inspects the structure in a region, reading 24 bytes per 64 KiB in use. Reads nothing unless the region is named
+ *  like a structure. If entries may have expired, asks the node to count them. Errors: those of mcomp_read(). */
+MUST_CHECK enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region,
+                                               struct structure *info, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Inspects all regions, recording errors per region. A node that does not respond within a second is skipped from then on. Returns an
- *  array that the caller frees, or NULL if out of memory. */
-struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms);
+/** Inspects all regions, recording errors per region. A node that does not respond within a second is skipped from then
+ *  on. Returns an array that the caller frees, or NULL if out of memory. */
+struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count,
+                                        uint32_t timeout_ms);
 
 /** Returns the percentage of the structure's capacity that is in use. */
 unsigned structure_used_percent(const struct structure *structure);
 
-/** Formats a summary such as "3 entries, 12 % full", the reason why none is available, or "" if the region holds no structure. Returns `text`. */
+/** Formats a summary such as "3 entries, 12 % full", the reason why none is available, or "" if the region holds no
+ *  structure. Returns `text`. */
 #define STRUCTURE_TEXT_BYTES 96u
 const char *structure_format_summary(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES]);
 

@@ -15,14 +15,16 @@
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 
-#define FULL_PERCENT 95u  /* Above this usage, most new keys are rejected. */
-#define TIGHT_PERCENT 80u /* Above this usage, long keys are rejected. */
+#define FULL_PERCENT 95u   /* Above this usage, most new keys are rejected. */
+#define TIGHT_PERCENT 80u  /* Above this usage, long keys are rejected. */
 #define SPARSE_PERCENT 25u /* Below this usage, a new dictionary with the same entries takes less memory. */
 #define SPARSE_BYTES_MIN (UINT64_C(4) << 20) /* Smaller structures are not worth replacing. */
 #define SPARSE_SEGMENT_DIVISOR 16u           /* Nor are those below this fraction of a node. */
-#define RESTORE_TEXT "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
+#define RESTORE_TEXT \
+    "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
 
-static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
+static const char *const checks[STRUCTURE_KINDS] = {
+    [STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
 
 /** The fullest part of a structure among those that cannot grow. */
 struct shortage {
@@ -52,8 +54,10 @@ struct checker {
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
 
-static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category, const char *format, ...) PRINTF_LIKE(4, 5);
-static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category, const char *format, ...)
+static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category,
+                   const char *format, ...) PRINTF_LIKE(4, 5);
+static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category,
+                   const char *format, ...)
 {
     char text[2 * ERR_TEXT_BYTES];
     va_list args;
@@ -64,44 +68,55 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     checker->report(checker->arg, grade, checks[category], text);
 }
 
-/** Returns the directory index of the first region of the entry's structure, or the entry's own if that region is missing. */
+/** Returns the directory index of the first region of the entry's structure, or the entry's own if that region is
+ *  missing. */
 static size_t find_first_region(const struct region_directory *directory, const struct region_entry *entry)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    const struct region_entry *first = region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
+    const struct region_entry *first =
+        region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. `refusal` may be NULL. */
+/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. `refusal`
+ *  may be NULL. */
 static bool is_refusal_of(const char *refusal, const char *region)
 {
     size_t length = strlen(region);
     return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
 }
 
-/** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
-static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
-                                        const struct structure *structure, struct mcomp_error *error)
+/** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never
+ *  need to grow. */
+static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory,
+                                        const struct region_entry *entry, const struct structure *structure,
+                                        struct mcomp_error *error)
 {
     const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
     const enum config_migration mode = checker->capacity.mode;
     unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
-    if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT || !checker->sees_all_regions)
+    if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT ||
+        !checker->sees_all_regions)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
     const char *refusal = checker->refusals[entry->info.address / directory->segment_bytes];
     bool has_refused = refusal != NULL, is_named = is_refusal_of(refusal, entry->info.name);
-    /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may be out of date. */
+    /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
+     * be out of date. */
     bool lacks_rights = is_named && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
     bool lacks_quota = is_named && strstr(refusal, " its quota of ");
-    bool is_stuck = lacks_rights || lacks_quota || (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
-    /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
+    bool is_stuck = lacks_rights || lacks_quota ||
+                    (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
+    /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's
+     * actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
     if (status != MCOMP_OK || (max_bytes >= next_bytes && !is_stuck))
         return status;
-    if (!is_stuck && capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
+    if (!is_stuck &&
+        capacity_allows_growth(&checker->capacity, entry,
+                               can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
         capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
         return MCOMP_OK;
     size_t first = find_first_region(directory, entry);
@@ -119,21 +134,30 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
 static void report_shortages(struct checker *checker, const struct region_directory *directory)
 {
     const enum config_migration mode = checker->capacity.mode;
-    const char *remedy = mode == CONFIG_MIGRATION_OFF    ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
-                         : mode == CONFIG_MIGRATION_FULL ? "add a node, or drop regions"
-                                                         : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
+    const char *remedy =
+        mode == CONFIG_MIGRATION_OFF
+            ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
+        : mode == CONFIG_MIGRATION_FULL
+            ? "add a node, or drop regions"
+            : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
     for (size_t i = 0; i < directory->count; i++) {
         const struct shortage *shortage = &checker->shortage[i];
         if (shortage->percent == 0)
             continue;
-        report(checker, shortage->has_refused || shortage->percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT,
-               shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY, "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
-               directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
-               mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon",
-               shortage->lacks_quota    ? "at its last attempt, the server found a quota used up; raise the user's quota or max_names in mcomp.cfg"
-               : shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT "; give its users more addresses in mcomp.cfg, "
-                                          "or names in place of ranges"
-                                        : remedy);
+        report(
+            checker,
+            shortage->has_refused || shortage->percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT,
+            shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY,
+            "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
+            directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
+            mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys",
+            shortage->has_refused ? "" : " soon",
+            shortage->lacks_quota
+                ? "at its last attempt, the server found a quota used up; raise the user's quota or max_names in mcomp.cfg"
+            : shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
+                                       "; give its users more addresses in mcomp.cfg, "
+                                       "or names in place of ranges"
+                                     : remedy);
     }
 }
 
@@ -144,16 +168,22 @@ static void report_sparse_structures(struct checker *checker, const struct regio
         const struct footprint *footprint = &checker->footprint[i];
         const char *region = directory->entries[i].info.name;
         char text[2 * ERR_TEXT_BYTES], remedy[ERR_TEXT_BYTES], size[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
-        if (footprint->bytes < SPARSE_BYTES_MIN || footprint->bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
+        if (footprint->bytes < SPARSE_BYTES_MIN ||
+            footprint->bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
             footprint->used_bytes >= footprint->bytes / 100 * SPARSE_PERCENT)
             continue;
         const char *name = strchr(region, '/') + 1;
         if (footprint->is_queue)
             snprintf(remedy, sizeof remedy, "run 'mcomp region drop %s' once it has no jobs", region);
         else
-            snprintf(remedy, sizeof remedy, "run 'mcomp dict save %s FILE', 'mcomp region drop %s' and 'mcomp dict load %s FILE'", name, region, name);
-        snprintf(text, sizeof text, "%s uses %s of its %s, and never shrinks: to free the rest, stop the programs that write to it, and %s", region,
-                 units_format_bytes(footprint->used_bytes, used), units_format_bytes(footprint->bytes, size), remedy);
+            snprintf(remedy, sizeof remedy,
+                     "run 'mcomp dict save %s FILE', 'mcomp region drop %s' and 'mcomp dict load %s FILE'", name,
+                     region, name);
+        snprintf(
+            text, sizeof text,
+            "%s uses %s of its %s, and never shrinks: to free the rest, stop the programs that write to it, and %s",
+            region, units_format_bytes(footprint->used_bytes, used), units_format_bytes(footprint->bytes, size),
+            remedy);
         checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
 }
@@ -168,7 +198,8 @@ static void check_parts(struct checker *checker, const struct region_directory *
 }
 
 /** Has the node scan all jobs, and reports corruption and failed jobs. */
-static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_region_info *region, struct mcomp_error *error)
+static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_region_info *region,
+                                    struct mcomp_error *error)
 {
     struct wire_part part = {.address = region->address, .length = region->bytes};
     struct open_part_args opening = {.kind = LOCATION_JOBS, .count = true};
@@ -186,8 +217,8 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
     return MCOMP_OK;
 }
 
-static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
-                                      struct mcomp_error *error)
+static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory,
+                                      const struct region_entry *entry, struct mcomp_error *error)
 {
     const struct mcomp_region_info *region = &entry->info;
     uint64_t segment = directory->segment_bytes;
@@ -198,28 +229,31 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.holds_other_data)
-        report(checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
-               "%s holds something other than its name indicates. If a program keeps its own data there, there is "
-               "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
-               region->name, region->name);
+        report(
+            checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
+            "%s holds something other than its name indicates. If a program keeps its own data there, there is "
+            "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
+            region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
     checker->has_growing_structures |= structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE;
     if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;
     else if (!region_find(directory, base_name))
-        report(checker, STRUCTURE_GRADE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name,
-               region->name);
+        report(checker, STRUCTURE_GRADE_HINT, category,
+               "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
     if (region->address / segment != (region->address + region->bytes - 1) / segment) {
-        report(checker, STRUCTURE_GRADE_BAD, category,
-               "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
-               "--node, load)",
-               region->name);
+        report(
+            checker, STRUCTURE_GRADE_BAD, category,
+            "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
+            "--node, load)",
+            region->name);
         return MCOMP_OK;
     }
     if (structure.is_damaged) {
-        report(checker, STRUCTURE_GRADE_BAD, category, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
-               region->name, structure.damaged_at, region->name);
+        report(checker, STRUCTURE_GRADE_BAD, category,
+               "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT, region->name,
+               structure.damaged_at, region->name);
         return MCOMP_OK;
     }
     if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE) {
@@ -229,7 +263,9 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
         footprint->is_queue = structure.kind == STRUCTURE_QUEUE;
     }
     status = check_capacity(checker, directory, entry, &structure, error);
-    return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
+    return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0
+               ? check_jobs(checker, region, error)
+               : status;
 }
 
 /** Reports one line for each kind of structure that has no problems. */
@@ -239,14 +275,19 @@ static void report_healthy(struct checker *checker)
         if (checker->count[kind] && !checker->problems[kind])
             report(checker, STRUCTURE_GRADE_OK, kind, "%" PRIu32 "%s, undamaged%s%s", checker->count[kind],
                    checker->sees_all_regions ? "" : " that this user may see",
-                   checker->sees_all_regions && kind != STRUCTURE_LOG ? " and with free space" : "", kind == STRUCTURE_QUEUE ? ", and no job has failed" : "");
+                   checker->sees_all_regions && kind != STRUCTURE_LOG ? " and with free space" : "",
+                   kind == STRUCTURE_QUEUE ? ", and no job has failed" : "");
     }
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, bool sees_all_regions, uint32_t timeout_ms,
-                     structure_report_fn *report_finding, void *arg)
+void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, bool sees_all_regions,
+                     uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
 {
-    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .refusals = refusals,
+    struct checker checker = {.grid = grid,
+                              .timeout_ms = timeout_ms,
+                              .report = report_finding,
+                              .arg = arg,
+                              .refusals = refusals,
                               .sees_all_regions = sees_all_regions};
     struct region_directory directory;
     struct mcomp_error error;
@@ -254,7 +295,8 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     enum mcomp_status status = region_load_directory(&call, &directory);
     uint32_t denied[STRUCTURE_KINDS] = {0};
     if (status == MCOMP_PERMISSION_DENIED)
-        report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
+        report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s",
+               error.text);
     if (status != MCOMP_OK)
         return;
     directory.added_nodes = mcomp_total_nodes(grid) - mcomp_nodes(grid);
@@ -276,7 +318,8 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     }
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
         if (denied[kind])
-            report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
+            report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them",
+                   denied[kind]);
     bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
     report_shortages(&checker, &directory);
     bool has_any_refused = false;

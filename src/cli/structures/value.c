@@ -59,7 +59,8 @@ static json_t *value_json(const struct mcomp_value *value)
 {
     size_t bytes;
     char *text = value_text(value, &bytes);
-    json_t *json = text ? json_pack("{s:s, s:o}", "type", value_type_name(value), "value", output_json_bytes(text, bytes)) : NULL;
+    json_t *json =
+        text ? json_pack("{s:s, s:o}", "type", value_type_name(value), "value", output_json_bytes(text, bytes)) : NULL;
     free(text);
     return json;
 }
@@ -72,7 +73,8 @@ enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value
     char *text = value_text(value, &bytes);
     if (!text)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    bool printed = cli->out_terminal ? output_put_escaped(stdout, text, bytes, OUTPUT_LINES) : fwrite(text, 1, bytes, stdout) == bytes;
+    bool printed = cli->out_terminal ? output_put_escaped(stdout, text, bytes, OUTPUT_LINES)
+                                     : fwrite(text, 1, bytes, stdout) == bytes;
     printed = printed && putchar('\n') != EOF;
     free(text);
     return printed ? CLI_DONE : CLI_FAILED;

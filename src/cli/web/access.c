@@ -10,7 +10,8 @@
 
 #define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 
-/** Copies the host of "HOST[:PORT]" to `name`, without the brackets of an IPv6 address. Returns false if the text has another form. */
+/** Copies the host of "HOST[:PORT]" to `name`, without the brackets of an IPv6 address. Returns false if the text has
+ *  another form. */
 static bool parse_host(const char *authority, char name[ACCESS_URL_BYTES])
 {
     bool is_v6 = authority[0] == '[';
@@ -51,7 +52,9 @@ enum mcomp_status access_parse_url(struct public_url *url, const char *text, str
         if (parse_host(authority_of(url->origin), name) && !path[strspn(path, HOST_CHARACTERS "/~:@+,=")])
             return MCOMP_OK;
     }
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "--url: %s is not a valid address: write one like https://example.org/grid/", text_quote(text, quoted));
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "--url: %s is not a valid address: write one like https://example.org/grid/",
+                   text_quote(text, quoted));
 }
 
 bool access_allows_host(const struct public_url *url, const char *listen_host, const char *host)
@@ -73,7 +76,8 @@ bool access_is_same_origin(const struct public_url *url, const struct origin_hea
         return strcmp(headers->fetch_site, "same-origin") == 0;
     if (!headers->origin || (url->origin[0] && strcasecmp(headers->origin, url->origin) == 0))
         return true;
-    const char *const hosts[] = {headers->host, headers->forwarded_host, headers->page_host}, *authority = authority_of(headers->origin);
+    const char *const hosts[] = {headers->host, headers->forwarded_host, headers->page_host},
+                      *authority = authority_of(headers->origin);
     for (size_t i = 0; authority && i < sizeof hosts / sizeof *hosts; i++)
         if (hosts[i] && strcasecmp(authority, hosts[i]) == 0)
             return true;

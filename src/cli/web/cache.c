@@ -22,7 +22,8 @@ void object_cache_close(struct object_cache *cache)
     pthread_mutex_destroy(&cache->lock);
 }
 
-/** Returns the key's slot, else a free slot, else the least recently used idle slot. Returns NULL if all slots are in use. */
+/** Returns the key's slot, else a free slot, else the least recently used idle slot. Returns NULL if all slots are in
+ *  use. */
 static struct object_slot *find_locked(struct object_cache *cache, const char *key)
 {
     struct object_slot *oldest = NULL;
@@ -35,8 +36,10 @@ static struct object_slot *find_locked(struct object_cache *cache, const char *k
     return oldest;
 }
 
-/** Creates the key's object in `slot`, evicting the old one. Releases the lock meanwhile; a temporary reference reserves the slot. */
-static enum mcomp_status create_locked(struct object_cache *cache, struct object_slot *slot, const char *key, struct err *err)
+/** Creates the key's object in `slot`, evicting the old one. Releases the lock meanwhile; a temporary reference
+ *  reserves the slot. */
+static enum mcomp_status create_locked(struct object_cache *cache, struct object_slot *slot, const char *key,
+                                       struct err *err)
 {
     void *evicted = slot->object, *object = NULL;
     *slot = (struct object_slot){.refs = 1};
@@ -67,7 +70,8 @@ enum mcomp_status object_cache_acquire(struct object_cache *cache, const char *k
         slot = find_locked(cache, key);
     }
     if (!slot)
-        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%u other moments are being looked at: try again", OBJECT_CACHE_SLOTS);
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%u other moments are being looked at: try again",
+                       OBJECT_CACHE_SLOTS);
     else if (strcmp(slot->key, key) != 0)
         code = create_locked(cache, slot, key, err);
     if (code == MCOMP_OK) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A small LRU cache of reference-counted objects that are slow to create and shared by all browser tabs. Each object is created once, outside the lock, and
- *  stays until it is evicted or has been idle too long. */
+/** A small LRU cache of reference-counted objects that are slow to create and shared by all browser tabs. Each object
+ *  is created once, outside the lock, and stays until it is evicted or has been idle too long. */
 #ifndef CLI_WEB_CACHE_H
 #define CLI_WEB_CACHE_H
 
@@ -40,9 +40,10 @@ void object_cache_open(struct object_cache *cache, const struct object_callbacks
 /** Destroys the cache and its objects. No object may still be in use. */
 void object_cache_close(struct object_cache *cache);
 
-/** Returns the object for `key`, creating it if necessary. On success, the caller must call object_cache_release(). Errors: those of the create callback;
- *  RESOURCE_EXHAUSTED if all slots are in use. */
-MUST_CHECK enum mcomp_status object_cache_acquire(struct object_cache *cache, const char *key, void **object, struct err *err);
+/** Returns the object for `key`, creating it if necessary. On success, the caller must call object_cache_release().
+ *  Errors: those of the create callback; RESOURCE_EXHAUSTED if all slots are in use. */
+MUST_CHECK enum mcomp_status object_cache_acquire(struct object_cache *cache, const char *key, void **object,
+                                                  struct err *err);
 void object_cache_release(struct object_cache *cache, const void *object);
 
 /** Destroys the objects that have been unused for at least `idle_ns`. */

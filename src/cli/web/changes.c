@@ -78,7 +78,8 @@ static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions
 }
 
 /** Records the nonzero bytes of a snapshot from `address` on: its data on nodes that the other snapshot lacks. */
-static enum mcomp_status record_added_nodes(struct snapshot_reader *reader, uint64_t address, struct changes *changes, struct err *err)
+static enum mcomp_status record_added_nodes(struct snapshot_reader *reader, uint64_t address, struct changes *changes,
+                                            struct err *err)
 {
     static const uint8_t zeros[CHANGES_PAGE_BYTES];
     uint8_t page[CHANGES_PAGE_BYTES];
@@ -97,7 +98,8 @@ static enum mcomp_status record_added_nodes(struct snapshot_reader *reader, uint
     return MCOMP_OK;
 }
 
-static enum mcomp_status compare_past_states(const struct past_state *from, const struct past_state *to, struct changes *changes, struct err *err)
+static enum mcomp_status compare_past_states(const struct past_state *from, const struct past_state *to,
+                                             struct changes *changes, struct err *err)
 {
     struct snapshot_reader *left = NULL, *right = NULL;
     enum mcomp_status code = list_regions(from->grid, &changes->before, err);
@@ -156,7 +158,8 @@ static enum mcomp_status create_changes(void *arg, const char *key, void **objec
 void comparison_cache_open(struct comparison_cache *comparisons, struct past_state_cache *moments)
 {
     comparisons->moments = moments;
-    object_cache_open(&comparisons->cache, &(struct object_callbacks){.create = create_changes, .destroy = destroy_changes, .arg = moments});
+    object_cache_open(&comparisons->cache,
+                      &(struct object_callbacks){.create = create_changes, .destroy = destroy_changes, .arg = moments});
 }
 
 void comparison_cache_close(struct comparison_cache *comparisons)
@@ -164,7 +167,8 @@ void comparison_cache_close(struct comparison_cache *comparisons)
     object_cache_close(&comparisons->cache);
 }
 
-enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
+enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to,
+                                     const struct changes **changes, struct err *err)
 {
     char key[OBJECT_KEY_BYTES];
     void *object = NULL;
@@ -218,7 +222,8 @@ uint64_t changes_next_page(const struct changes *changes, uint64_t from, size_t 
     uint64_t first = from / CHANGES_PAGE_BYTES;
     *hint = find_window(changes, first / 64, *hint);
     for (size_t i = *hint; i < changes->windows; i++) {
-        uint64_t base = changes->window[i].number * 64, mask = changes->window[i].pages & (base < first ? UINT64_MAX << (first - base) : UINT64_MAX);
+        uint64_t base = changes->window[i].number * 64,
+                 mask = changes->window[i].pages & (base < first ? UINT64_MAX << (first - base) : UINT64_MAX);
         if (mask)
             return (base + (uint64_t)__builtin_ctzll(mask)) * CHANGES_PAGE_BYTES;
     }
@@ -247,27 +252,31 @@ static struct region_ref *sort_by_name(const struct changed_regions *regions)
 }
 
 /** Returns the element of `sorted` with the same name as `region`, or NULL. */
-static const struct changed_region *find_region_by_name(const struct region_ref *sorted, size_t count, const struct changed_region *region)
+static const struct changed_region *find_region_by_name(const struct region_ref *sorted, size_t count,
+                                                        const struct changed_region *region)
 {
-    const struct region_ref key = {region}, *found = sorted ? bsearch(&key, sorted, count, sizeof *sorted, compare_names) : NULL;
+    const struct region_ref key = {region},
+                            *found = sorted ? bsearch(&key, sorted, count, sizeof *sorted, compare_names) : NULL;
     return found ? found->region : NULL;
 }
 
-static json_t *region_to_json(const struct changed_region *region, const char *state, const struct changed_region *baseline)
+static json_t *region_to_json(const struct changed_region *region, const char *state,
+                              const struct changed_region *baseline)
 {
     char address[24], length[24];
     snprintf(address, sizeof address, "%" PRIu64, region->from);
     snprintf(length, sizeof length, "%" PRIu64, region->to - region->from);
     uint64_t pages = (region->to - 1) / CHANGES_PAGE_BYTES - region->from / CHANGES_PAGE_BYTES + 1;
-    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", region->name, "address_str", address, "length_str", length, "state", state, "bytes",
-                     (json_int_t)region->bytes, "pages", (json_int_t)region->pages, "all_pages", (json_int_t)pages, "usual_pages",
+    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", region->name, "address_str", address,
+                     "length_str", length, "state", state, "bytes", (json_int_t)region->bytes, "pages",
+                     (json_int_t)region->pages, "all_pages", (json_int_t)pages, "usual_pages",
                      baseline ? (json_int_t)baseline->pages : (json_int_t)-1);
 }
 
 json_t *changes_json(const struct changes *changes, const struct changes *baseline)
 {
-    struct region_ref *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = baseline ? sort_by_name(&baseline->after) :
-        NULL;
+    struct region_ref *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after),
+                      *earlier = baseline ? sort_by_name(&baseline->after) : NULL;
     json_t *list = json_array();
     uint64_t named = 0;
     for (size_t i = 0; i < changes->after.count; i++) {
@@ -275,7 +284,9 @@ json_t *changes_json(const struct changes *changes, const struct changes *baseli
         const char *state = find_region_by_name(before, changes->before.count, region) ? "there" : "new";
         named += region->bytes;
         if (region->bytes || state[0] == 'n')
-            json_array_append_new(list, region_to_json(region, state, earlier ? find_region_by_name(earlier, baseline->after.count, region) : NULL));
+            json_array_append_new(
+                list, region_to_json(region, state,
+                                     earlier ? find_region_by_name(earlier, baseline->after.count, region) : NULL));
     }
     for (size_t i = 0; i < changes->before.count; i++)
         if (!find_region_by_name(after, changes->after.count, &changes->before.region[i]))
@@ -283,5 +294,6 @@ json_t *changes_json(const struct changes *changes, const struct changes *baseli
     free(before);
     free(after);
     free(earlier);
-    return json_pack("{s:o, s:I, s:b}", "regions", list, "unnamed_bytes", (json_int_t)(changes->bytes - named), "has_usual", baseline != NULL);
+    return json_pack("{s:o, s:I, s:b}", "regions", list, "unnamed_bytes", (json_int_t)(changes->bytes - named),
+                     "has_usual", baseline != NULL);
 }

@@ -38,7 +38,7 @@ struct changes {
     size_t windows, capacity;
     struct changed_regions before, after;
     uint64_t bytes;
-    bool out_of_memory;           /* an allocation failed, so the result is incomplete */
+    bool out_of_memory; /* an allocation failed, so the result is incomplete */
 };
 
 /** Cache of comparisons. Owned by struct web; thread-safe. */
@@ -50,21 +50,23 @@ struct comparison_cache {
 void comparison_cache_open(struct comparison_cache *comparisons, struct past_state_cache *moments);
 void comparison_cache_close(struct comparison_cache *comparisons);
 
-/** Returns the differences between the past states `from` and `to`. Reads both snapshot files unless the result is cached. On success, the caller must call
- *  comparison_release(). Errors: those of past_state_acquire() and of reading the files. */
-MUST_CHECK enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to, const struct changes **changes,
-                                                struct err *err);
+/** Returns the differences between the past states `from` and `to`. Reads both snapshot files unless the result is
+ *  cached. On success, the caller must call comparison_release(). Errors: those of past_state_acquire() and of reading
+ *  the files. */
+MUST_CHECK enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to,
+                                                const struct changes **changes, struct err *err);
 void comparison_release(struct comparison_cache *comparisons, const struct changes *changes);
 
-/** Returns the number of changed pages in [from, to), which must be page-aligned. `*hint` speeds up the search: start with 0, and reuse it only for
- *  ascending addresses. */
+/** Returns the number of changed pages in [from, to), which must be page-aligned. `*hint` speeds up the search: start
+ *  with 0, and reuse it only for ascending addresses. */
 uint64_t changes_count_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint);
 
-/** Returns the address of the first changed page at or after `from`, or UINT64_MAX. `hint` is as for changes_count_pages(). */
+/** Returns the address of the first changed page at or after `from`, or UINT64_MAX. `hint` is as for
+ *  changes_count_pages(). */
 uint64_t changes_next_page(const struct changes *changes, uint64_t from, size_t *hint);
 
-/** Returns {"regions": [...], "unnamed_bytes": N, "has_usual": B}, or NULL if out of memory. `baseline` has the changes of the preceding interval as a
- *  baseline, and may be NULL. The caller owns the reference. */
+/** Returns {"regions": [...], "unnamed_bytes": N, "has_usual": B}, or NULL if out of memory. `baseline` has the changes
+ *  of the preceding interval as a baseline, and may be NULL. The caller owns the reference. */
 json_t *changes_json(const struct changes *changes, const struct changes *baseline);
 
 #endif

@@ -31,14 +31,31 @@ struct web_settings {
 static const struct web_settings web_defaults = {.listen = "127.0.0.1:7180"};
 
 static const struct arg_spec web_option_list[] = {
-    {.name = "listen", .letter = 'l', .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct web_settings, listen),
+    {.name = "listen",
+     .letter = 'l',
+     .kind = ARG_TEXT,
+     .value = "HOST:PORT",
+     .offset = offsetof(struct web_settings, listen),
      .help = "address of the page; default 127.0.0.1:7180"},
-    {.name = "url", .kind = ARG_TEXT, .value = "URL", .offset = offsetof(struct web_settings, url),
+    {.name = "url",
+     .kind = ARG_TEXT,
+     .value = "URL",
+     .offset = offsetof(struct web_settings, url),
      .help = "address at which a reverse proxy offers the page"},
-    {.name = "cert", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, certificate),
+    {.name = "cert",
+     .kind = ARG_FILE,
+     .value = "FILE",
+     .offset = offsetof(struct web_settings, certificate),
      .help = "certificate for https, in PEM. Addresses that other\nmachines can reach need one"},
-    {.name = "key", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, key), .help = "the certificate's private key"},
-    {.name = "write", .letter = 'w', .kind = ARG_FLAG, .offset = offsetof(struct web_settings, write),
+    {.name = "key",
+     .kind = ARG_FILE,
+     .value = "FILE",
+     .offset = offsetof(struct web_settings, key),
+     .help = "the certificate's private key"},
+    {.name = "write",
+     .letter = 'w',
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct web_settings, write),
      .help = "let the page change something: try jobs again, take\nand restore snapshots"},
 };
 
@@ -60,7 +77,8 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is not a PEM file", path);
 }
 
-/** Implements web_find_journal_start. `arg` is the configuration of the grid's handle, whose node count may rise at any time. */
+/** Implements web_find_journal_start. `arg` is the configuration of the grid's handle, whose node count may rise at any
+ *  time. */
 static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
 {
     const struct config *config = arg;
@@ -87,7 +105,8 @@ static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web
     struct pollfd fds[] = {{.fd = interrupt->fd, .events = POLLIN}, {.fd = STDOUT_FILENO, .events = 0}};
     enum cli_exit code = CLI_DONE;
     if (cli->json)
-        code = cli_json_done(cli, output_json_line(json_pack("{s:s, s:s}", "event", "ready", "address", web_address(web)), stdout));
+        code = cli_json_done(
+            cli, output_json_line(json_pack("{s:s, s:s}", "event", "ready", "address", web_address(web)), stdout));
     else
         printf("%s\npress Ctrl-C to stop\n", web_address(web));
     code = cli_finish_output(cli, code);
@@ -117,7 +136,8 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
     if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
     } else {
-        code = web_open(&web, options, &err) == MCOMP_OK ? serve_until_stopped(cli, web, &interrupt) : cli_fail_err(cli, &err);
+        code = web_open(&web, options, &err) == MCOMP_OK ? serve_until_stopped(cli, web, &interrupt)
+                                                         : cli_fail_err(cli, &err);
         web_close(web);
         interrupt_close(&interrupt);
     }
@@ -144,7 +164,8 @@ static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const vo
         return cli_quit(cli, CLI_USAGE, "--listen: %s", err.text);
     if (!settings->certificate != !settings->key)
         return cli_quit(cli, CLI_USAGE, "--cert and --key belong together: give both");
-    if (settings->certificate && (read_pem(settings->certificate, &certificate, &err) != MCOMP_OK || read_pem(settings->key, &key, &err) != MCOMP_OK)) {
+    if (settings->certificate && (read_pem(settings->certificate, &certificate, &err) != MCOMP_OK ||
+                                  read_pem(settings->key, &key, &err) != MCOMP_OK)) {
         free(certificate);
         return cli_fail_err(cli, &err);
     }

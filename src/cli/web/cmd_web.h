@@ -6,7 +6,8 @@
 #include "cli/cli.h"
 #include "cli/web/web.h"
 
-/** Runs `mcomp web` for the grid that `cli` selects, and returns its exit code. The caller sets only the options from `listen` to `url`, and `write`. */
+/** Runs `mcomp web` for the grid that `cli` selects, and returns its exit code. The caller sets only the options from
+ *  `listen` to `url`, and `write`. */
 enum cli_exit web_serve_until_stopped(const struct cli *cli, struct web_options *options);
 
 #endif

@@ -15,7 +15,8 @@
 
 #define READ_BYTES 65536u
 
-/** Spawns the child with `out` and `err` as its output, /dev/null as its input, and default signal handling. Returns 0 or an errno value. */
+/** Spawns the child with `out` and `err` as its output, /dev/null as its input, and default signal handling. Returns 0
+ *  or an errno value. */
 static int spawn(pid_t *pid, const struct command_line *command_line, int out, int err)
 {
     posix_spawn_file_actions_t files;
@@ -37,7 +38,9 @@ static int spawn(pid_t *pid, const struct command_line *command_line, int out, i
         rc = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
         rc = rc ? rc : posix_spawn_file_actions_adddup2(&files, out, STDOUT_FILENO);
         rc = rc ? rc : posix_spawn_file_actions_adddup2(&files, err, STDERR_FILENO);
-        rc = rc ? rc : posix_spawn(pid, command_line->word[0], &files, &attributes, (char *const *)(uintptr_t)command_line->word, environ);
+        rc = rc ? rc
+                : posix_spawn(pid, command_line->word[0], &files, &attributes,
+                              (char *const *)(uintptr_t)command_line->word, environ);
         posix_spawnattr_destroy(&attributes);
     }
     posix_spawn_file_actions_destroy(&files);
@@ -93,7 +96,8 @@ static bool grow_output(struct command_output *output, size_t *capacity)
     return true;
 }
 
-/** Reads from the child's standard error, and discards what does not fit. Returns false at end of file or on an error. */
+/** Reads from the child's standard error, and discards what does not fit. Returns false at end of file or on an
+ *  error. */
 static bool read_stderr(int fd, struct command_output *output)
 {
     size_t used = strlen(output->problem), capacity = sizeof output->problem - 1 - used;
@@ -105,7 +109,8 @@ static bool read_stderr(int fd, struct command_output *output)
 }
 
 /** Collects the child's output until both pipes are closed, `max_bytes` is exceeded or the deadline passes. */
-static enum mcomp_status collect_output(const struct command *command, size_t max_bytes, uint64_t until_ns, struct command_output *output, struct err *err)
+static enum mcomp_status collect_output(const struct command *command, size_t max_bytes, uint64_t until_ns,
+                                        struct command_output *output, struct err *err)
 {
     struct pollfd fds[] = {{.fd = command->out, .events = POLLIN}, {.fd = command->err, .events = POLLIN}};
     size_t capacity = 0;
@@ -133,7 +138,8 @@ static enum mcomp_status collect_output(const struct command *command, size_t ma
     return MCOMP_OK;
 }
 
-enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms, struct command_output *output, struct err *err)
+enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms,
+                              struct command_output *output, struct err *err)
 {
     struct command command;
     *output = (struct command_output){0};

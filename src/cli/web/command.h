@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Runs mcomp commands as child processes. Their JSON output is stable across versions, and supplies the lists that the page shows. */
+/** Runs mcomp commands as child processes. Their JSON output is stable across versions, and supplies the lists that the
+ *  page shows. */
 #ifndef CLI_WEB_COMMAND_H
 #define CLI_WEB_COMMAND_H
 
@@ -26,9 +27,9 @@ static inline void command_add(struct command_line *command_line, const char *wo
 }
 
 struct command_output {
-    char *text;                   /* standard output, NUL-terminated; the caller frees it */
+    char *text; /* standard output, NUL-terminated; the caller frees it */
     size_t bytes;
-    bool is_truncated;            /* the output exceeded the limit, and the child was terminated */
+    bool is_truncated; /* the output exceeded the limit, and the child was terminated */
     int exit_code;
     char problem[ERR_TEXT_BYTES]; /* standard error, without the final newline */
 };
@@ -40,13 +41,16 @@ struct command {
 };
 
 /** Starts a child process. On success, the caller must call command_wait(). Errors: system errors. */
-MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_line *command_line, struct err *err);
+MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_line *command_line,
+                                           struct err *err);
 
-/** Closes the pipes and waits for the child, first sending SIGTERM if `terminate` is set. Returns its exit code, or -1 if a signal killed it. */
+/** Closes the pipes and waits for the child, first sending SIGTERM if `terminate` is set. Returns its exit code, or -1
+ *  if a signal killed it. */
 int command_wait(struct command *command, bool terminate);
 
-/** Runs a command and collects its output. Terminates it after `max_bytes` of output or after `timeout_ms`. Errors: system errors, DEADLINE_EXCEEDED. */
-MUST_CHECK enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms, struct command_output *output,
-                                         struct err *err);
+/** Runs a command and collects its output. Terminates it after `max_bytes` of output or after `timeout_ms`. Errors:
+ *  system errors, DEADLINE_EXCEEDED. */
+MUST_CHECK enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms,
+                                         struct command_output *output, struct err *err);
 
 #endif

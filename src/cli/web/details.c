@@ -9,8 +9,8 @@
 #include "cli/web/values.h"
 
 #define TIMEOUT_MS 20000u
-#define RANGE_BYTES 16u  /* bytes shown for each changed range */
-#define RANGE_GAP 8u     /* differences closer than this many bytes are merged into one range */
+#define RANGE_BYTES 16u /* bytes shown for each changed range */
+#define RANGE_GAP 8u    /* differences closer than this many bytes are merged into one range */
 
 /* ---- bytes ---- */
 
@@ -28,7 +28,8 @@ static void add_range(json_t *list, uint64_t address, const uint8_t *before, con
     snprintf(text, sizeof text, "%" PRIu64, address);
     format_hex(before, length, old);
     format_hex(after, length, now);
-    json_array_append_new(list, json_pack("{s:s, s:I, s:s, s:s}", "address_str", text, "length", (json_int_t)length, "before", old, "after", now));
+    json_array_append_new(list, json_pack("{s:s, s:I, s:s, s:s}", "address_str", text, "length", (json_int_t)length,
+                                          "before", old, "after", now));
 }
 
 /** Appends the ranges in which `before` and `after` differ, until the list is full. */
@@ -46,7 +47,8 @@ static void add_ranges(json_t *list, uint64_t address, const uint8_t *before, co
 }
 
 /** Reads bytes within one page of a past state. A node that had not joined yet reads as zeros. */
-static enum mcomp_status read_past_state(const struct past_state *moment, uint64_t address, size_t bytes, uint8_t *buffer, struct err *err)
+static enum mcomp_status read_past_state(const struct past_state *moment, uint64_t address, size_t bytes,
+                                         uint8_t *buffer, struct err *err)
 {
     struct mcomp_error error;
     if (address >= mcomp_total_size(moment->grid))
@@ -56,10 +58,12 @@ static enum mcomp_status read_past_state(const struct past_state *moment, uint64
     return MCOMP_OK;
 }
 
-enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint64_t address, uint64_t length, json_t **json, struct err *err)
+enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint64_t address, uint64_t length,
+                                     json_t **json, struct err *err)
 {
     uint8_t before[CHANGES_PAGE_BYTES], after[CHANGES_PAGE_BYTES];
-    uint64_t end = address + length, all = mcomp_total_size(moments->from->grid), other = mcomp_total_size(moments->to->grid);
+    uint64_t end = address + length, all = mcomp_total_size(moments->from->grid),
+             other = mcomp_total_size(moments->to->grid);
     size_t hint = 0;
     all = all > other ? all : other;
     if (end > all || end < address)
@@ -68,7 +72,8 @@ enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint
     enum mcomp_status code = MCOMP_OK;
     uint64_t page = changes_next_page(moments->changes, address, &hint);
     while (code == MCOMP_OK && page < end && json_array_size(list) < DETAILS_MAX) {
-        uint64_t first = page > address ? page : address, last = page + CHANGES_PAGE_BYTES < end ? page + CHANGES_PAGE_BYTES : end;
+        uint64_t first = page > address ? page : address,
+                 last = page + CHANGES_PAGE_BYTES < end ? page + CHANGES_PAGE_BYTES : end;
         code = read_past_state(moments->from, first, last - first, before, err);
         if (code == MCOMP_OK)
             code = read_past_state(moments->to, first, last - first, after, err);
@@ -90,9 +95,9 @@ struct entry_hash {
 };
 
 struct dict_diff {
-    struct entry_hash *item;           /* owned; entries of the earlier state, sorted by key hash */
+    struct entry_hash *item; /* owned; entries of the earlier state, sorted by key hash */
     size_t count, capacity;
-    bool out_of_memory;                /* an allocation failed */
+    bool out_of_memory; /* an allocation failed */
     struct mcomp_dict *before;
     json_t *changed, *added, *deleted; /* JSON arrays of entries */
     uint64_t changes, additions, deletions, same;
@@ -117,8 +122,9 @@ static uint64_t hash_value(const struct mcomp_value *value)
     uint64_t from = fnv1a(UINT64_C(14695981039346656037), &value->type, sizeof value->type);
     if (value->type == MCOMP_VALUE_REAL)
         return fnv1a(from, &value->real, sizeof value->real);
-    return value->type == MCOMP_VALUE_INTEGER || value->type == MCOMP_VALUE_LIMIT ? fnv1a(from, &value->integer, sizeof value->integer)
-                                                                                  : fnv1a(from, value->data, value->bytes);
+    return value->type == MCOMP_VALUE_INTEGER || value->type == MCOMP_VALUE_LIMIT
+               ? fnv1a(from, &value->integer, sizeof value->integer)
+               : fnv1a(from, value->data, value->bytes);
 }
 
 static int compare_keys(const void *left, const void *right)
@@ -156,8 +162,10 @@ static json_t *value_json(const struct mcomp_value *value)
 
 static void add_entry(json_t *list, const struct mcomp_dict_entry *entry, json_t *before, json_t *after)
 {
-    json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
-                                          values_to_json_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES), "before", before, "after", after));
+    json_array_append_new(list,
+                          json_pack("{s:o, s:o, s:o, s:o}", "id", values_to_json_hex(entry->key, entry->key_bytes),
+                                    "key", values_to_json_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES),
+                                    "before", before, "after", after));
 }
 
 static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -173,7 +181,8 @@ static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
         diff->same++;
     } else if (diff->changes++ < DETAILS_MAX) {
         struct mcomp_value before = {0};
-        bool is_read = mcomp_dict_get(diff->before, entry->key, entry->key_bytes, &before, TIMEOUT_MS, NULL) == MCOMP_OK;
+        bool is_read =
+            mcomp_dict_get(diff->before, entry->key, entry->key_bytes, &before, TIMEOUT_MS, NULL) == MCOMP_OK;
         add_entry(diff->changed, entry, is_read ? value_json(&before) : json_null(), value_json(&entry->value));
         mcomp_value_free(&before);
     }
@@ -201,7 +210,8 @@ static enum mcomp_status diff_dicts(struct dict_diff *diff, struct mcomp_dict *a
     return code;
 }
 
-enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const char *name, json_t **json, struct err *err)
+enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const char *name, json_t **json,
+                                    struct err *err)
 {
     struct dict_diff diff = {.changed = json_array(), .added = json_array(), .deleted = json_array()};
     struct mcomp_dict *after = NULL;
@@ -222,7 +232,7 @@ enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const
     json_array_extend(diff.changed, diff.added);
     json_decref(diff.deleted);
     json_decref(diff.added);
-    *json = json_pack("{s:o, s:I, s:I, s:I, s:I}", "entries", diff.changed, "changed", (json_int_t)diff.changes, "new", (json_int_t)diff.additions, "gone",
-                      (json_int_t)diff.deletions, "same", (json_int_t)diff.same);
+    *json = json_pack("{s:o, s:I, s:I, s:I, s:I}", "entries", diff.changed, "changed", (json_int_t)diff.changes, "new",
+                      (json_int_t)diff.additions, "gone", (json_int_t)diff.deletions, "same", (json_int_t)diff.same);
     return code;
 }

@@ -4,12 +4,12 @@
 #include <string.h>
 
 /* Embeds a file with the assembler's .incbin directive. The build defines WEB_PAGE_FOLDER. */
-#define EMBED_FILE(name, file)                                                                         \
-    __asm__(".section .rodata\n"                                                                       \
-            ".global web_" #name "_begin, web_" #name "_end\n"                                         \
-            "web_" #name "_begin: .incbin \"" WEB_PAGE_FOLDER "/" file "\"\n"                          \
-            "web_" #name "_end: .byte 0\n"                                                             \
-            ".previous\n");                                                                            \
+#define EMBED_FILE(name, file)                                                \
+    __asm__(".section .rodata\n"                                              \
+            ".global web_" #name "_begin, web_" #name "_end\n"                \
+            "web_" #name "_begin: .incbin \"" WEB_PAGE_FOLDER "/" file "\"\n" \
+            "web_" #name "_end: .byte 0\n"                                    \
+            ".previous\n");                                                   \
     extern const char web_##name##_begin[], web_##name##_end[];
 
 EMBED_FILE(index, "index.html")

@@ -40,8 +40,8 @@ void history_add_event(struct history *history, const char *text)
     pthread_mutex_unlock(&history->lock);
 }
 
-/** Returns the nodes' total operations per second, or NaN if the user may not see them. Writes a description of the nodes that are down to `outage`, or an
- *  empty string if all are up. */
+/** Returns the nodes' total operations per second, or NaN if the user may not see them. Writes a description of the
+ *  nodes that are down to `outage`, or an empty string if all are up. */
 static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTES])
 {
     size_t down = 0, last = 0;
@@ -49,7 +49,8 @@ static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTE
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
         const char *state = json_string_value(json_object_get(node, "state"));
-        operations += json_number_value(json_object_get(node, "operations_per_s")) + json_number_value(json_object_get(node, "transactions_per_s"));
+        operations += json_number_value(json_object_get(node, "operations_per_s")) +
+                      json_number_value(json_object_get(node, "transactions_per_s"));
         if (json_is_true(json_object_get(node, "partial")))
             operations = NAN;
         if (!state || strcmp(state, "up") != 0) {
@@ -106,7 +107,8 @@ static json_t *mean_locked(const struct history *history, uint32_t newest, uint3
 
 json_t *history_json(struct history *history, uint32_t seconds)
 {
-    uint32_t slots = (seconds < HISTORY_SECONDS ? seconds : HISTORY_SECONDS) / HISTORY_SLOT_S, step = slots / (POINTS_MAX + 1) + 1;
+    uint32_t slots = (seconds < HISTORY_SECONDS ? seconds : HISTORY_SECONDS) / HISTORY_SLOT_S,
+             step = slots / (POINTS_MAX + 1) + 1;
     json_t *activity = json_array(), *events = json_array();
     pthread_mutex_lock(&history->lock);
     uint64_t now_ns = clock_mono_ns();
@@ -114,12 +116,12 @@ json_t *history_json(struct history *history, uint32_t seconds)
         json_array_append_new(activity, mean_locked(history, slot_number(now_ns), skip, step));
     for (uint64_t n = history->events; n > 0 && history->events - n < HISTORY_EVENTS; n--) {
         const struct history_event *event = &history->event[(n - 1) % HISTORY_EVENTS];
-        json_array_append_new(events, json_pack("{s:s, s:b, s:I, s:I}", "text", event->text, "outage", event->is_outage, "from_age_ms",
-                                                (json_int_t)((now_ns - event->from_ns) / NS_PER_MS), "to_age_ms",
-                                                (json_int_t)((now_ns - event->to_ns) / NS_PER_MS)));
+        json_array_append_new(events, json_pack("{s:s, s:b, s:I, s:I}", "text", event->text, "outage", event->is_outage,
+                                                "from_age_ms", (json_int_t)((now_ns - event->from_ns) / NS_PER_MS),
+                                                "to_age_ms", (json_int_t)((now_ns - event->to_ns) / NS_PER_MS)));
     }
     pthread_mutex_unlock(&history->lock);
     uint64_t end_ms = ((uint64_t)slot_number(now_ns) + 1) * HISTORY_SLOT_S * 1000 - now_ns / NS_PER_MS;
-    return json_pack("{s:I, s:I, s:o, s:o}", "end_ms", (json_int_t)end_ms, "step_ms", (json_int_t)step * HISTORY_SLOT_S * 1000, "activity", activity,
-                     "events", events);
+    return json_pack("{s:I, s:I, s:o, s:o}", "end_ms", (json_int_t)end_ms, "step_ms",
+                     (json_int_t)step * HISTORY_SLOT_S * 1000, "activity", activity, "events", events);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The grid's activity and events since `mcomp web` started, for the timeline. Times are monotonic, and are sent to the browser as ages. */
+/** The grid's activity and events since `mcomp web` started, for the timeline. Times are monotonic, and are sent to the
+ *  browser as ages. */
 #ifndef CLI_WEB_HISTORY_H
 #define CLI_WEB_HISTORY_H
 
@@ -16,7 +17,7 @@
 #define HISTORY_TEXT_BYTES 96u
 
 struct history_slot {
-    uint32_t number;  /* monotonic seconds / HISTORY_SLOT_S; detects stale slots of the ring */
+    uint32_t number; /* monotonic seconds / HISTORY_SLOT_S; detects stale slots of the ring */
     uint32_t samples;
     float operations; /* sum of the samples' operations per second */
 };
@@ -33,7 +34,7 @@ struct history {
     struct history_slot slot[HISTORY_SLOTS];
     struct history_event event[HISTORY_EVENTS]; /* ring buffer */
     uint64_t events;                            /* number of events recorded so far */
-    uint64_t outage;                            /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
+    uint64_t outage; /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
 };
 
 /** Initializes the history, which must be zero-filled. */
@@ -46,8 +47,9 @@ bool history_add_sample(struct history *history, const json_t *sample);
 /** Records an event without duration. */
 void history_add_event(struct history *history, const char *text);
 
-/** Returns the last `seconds` as {"end_ms": N, "step_ms": N, "activity": [operations per second or null, newest first], "events": [{"text": TEXT,
- *  "outage": B, "from_age_ms": N, "to_age_ms": N}, newest first]}. The newest step ends end_ms from now. The caller owns the reference. */
+/** Returns the last `seconds` as {"end_ms": N, "step_ms": N, "activity": [operations per second or null, newest first],
+ *  "events": [{"text": TEXT, "outage": B, "from_age_ms": N, "to_age_ms": N}, newest first]}. The newest step ends
+ *  end_ms from now. The caller owns the reference. */
 json_t *history_json(struct history *history, uint32_t seconds);
 
 #endif

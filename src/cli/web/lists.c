@@ -13,28 +13,54 @@
 #define BYTES_MAX (64u << 20)   /* output limit for commands that print a single document */
 #define TIMEOUT_MS 20000u
 #define CHANGE_TIMEOUT_MS 7200000u /* restoring a large grid is slow, and must not be interrupted */
-#define FAILURE "{\"error\"" /* start of an error document in --json output */
+#define FAILURE "{\"error\""       /* start of an error document in --json output */
 
 static const struct list_endpoint lists[] = {
-    {.path = "/api/regions", .word = {"region", "list"}, .kept_members = " name address_str length_str type shape structure part_of access ",
+    {.path = "/api/regions",
+     .word = {"region", "list"},
+     .kept_members = " name address_str length_str type shape structure part_of access ",
      .cache_ms = 3000},
     {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
-    {.path = "/api/status", .word = {"status"}, .kept_members = " node state copies journal disks uptime_ms join_text migration ", .cache_ms = 2000},
+    {.path = "/api/status",
+     .word = {"status"},
+     .kept_members = " node state copies journal disks uptime_ms join_text migration ",
+     .cache_ms = 2000},
     {.path = "/api/snapshots", .word = {"snapshot", "list"}, .cache_ms = 5000},
     {.path = "/api/dict", .word = {"dict", "list"}, .operand = {"name"}, .has_lines = true, .cache_ms = 2000},
     {.path = "/api/entry", .word = {"dict", "get"}, .operand = {"name", "key"}, .cache_ms = 1000},
     {.path = "/api/jobs", .word = {"jobs", "list"}, .operand = {"name"}, .has_lines = true, .cache_ms = 1000},
-    {.path = "/api/log", .word = {"log", "list"}, .operand = {"name", "after"}, .option = "--after", .has_lines = true, .cache_ms = 1000},
+    {.path = "/api/log",
+     .word = {"log", "list"},
+     .operand = {"name", "after"},
+     .option = "--after",
+     .has_lines = true,
+     .cache_ms = 1000},
     {.path = "/api/log-status", .word = {"log", "status"}, .operand = {"name"}, .cache_ms = 1000},
     {.path = "/api/lock", .word = {"lock", "list"}, .operand = {"name"}, .cache_ms = 1000},
     {.path = "/api/retry", .word = {"jobs", "retry"}, .operand = {"name", "number"}, .modifies_grid = true},
     {.path = "/api/remove-failed", .word = {"jobs", "remove"}, .operand = {"name", "number"}, .modifies_grid = true},
-    {.path = "/api/retry-all-failed", .word = {"jobs", "retry"}, .flag = "--all", .operand = {"name"}, .modifies_grid = true},
-    {.path = "/api/remove-all-failed", .word = {"jobs", "remove"}, .flag = "--all", .operand = {"name"}, .modifies_grid = true},
+    {.path = "/api/retry-all-failed",
+     .word = {"jobs", "retry"},
+     .flag = "--all",
+     .operand = {"name"},
+     .modifies_grid = true},
+    {.path = "/api/remove-all-failed",
+     .word = {"jobs", "remove"},
+     .flag = "--all",
+     .operand = {"name"},
+     .modifies_grid = true},
     {.path = "/api/snapshot", .word = {"snapshot", "now"}, .modifies_grid = true},
-    {.path = "/api/restore", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at"}, .modifies_grid = true},
-    {.path = "/api/restore-region", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at", "name"}, .modifies_grid = true},
+    {.path = "/api/restore",
+     .word = {"snapshot", "restore"},
+     .flag = "--yes",
+     .operand = {"at"},
+     .modifies_grid = true},
+    {.path = "/api/restore-region",
+     .word = {"snapshot", "restore"},
+     .flag = "--yes",
+     .operand = {"at", "name"},
+     .modifies_grid = true},
 };
 
 const struct list_endpoint *list_endpoint_find(const char *path)
@@ -48,19 +74,21 @@ const struct list_endpoint *list_endpoint_find(const char *path)
 /** Removes the JSON members that the page does not need. With hundreds of nodes, the full output is a megabyte. */
 static void filter_members(const struct list_endpoint *list, struct command_output *output)
 {
-    json_t *json = json_loads(output->text, 0, NULL), *items = json_is_array(json) ? json : json_object_get(json, "regions"), *item, *member;
+    json_t *json = json_loads(output->text, 0, NULL),
+           *items = json_is_array(json) ? json : json_object_get(json, "regions"), *item, *member;
     const char *name;
     char pattern[64];
     size_t i;
     void *next;
-    json_array_foreach(items, i, item) {
-        json_object_foreach_safe(item, next, name, member) {
+    json_array_foreach (items, i, item) {
+        json_object_foreach_safe (item, next, name, member) {
             snprintf(pattern, sizeof pattern, " %s ", name);
             if (!strstr(list->kept_members, pattern))
                 json_object_del(item, name);
         }
     }
-    char *text = items ? json_dumps(json, JSON_COMPACT) : NULL; /* an error document has no items, and stays unchanged */
+    /* an error document has no items, and stays unchanged */
+    char *text = items ? json_dumps(json, JSON_COMPACT) : NULL;
     json_decref(json);
     if (!text)
         return;
@@ -83,9 +111,11 @@ static struct web_response run_list_command(void *arg)
     struct err err;
     const struct list_endpoint *list = invocation->list;
     uint32_t timeout_ms = list->modifies_grid ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
-    if (command_run(&invocation->command_line, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output, &err) != MCOMP_OK)
+    if (command_run(&invocation->command_line, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output,
+                    &err) != MCOMP_OK)
         return response_from_error(504, err.text);
-    bool is_empty = !output.text || output.bytes == 0; /* `mcomp doctor` can exit with 1 and still print valid findings */
+    /* `mcomp doctor` can exit with 1 and still print valid findings */
+    bool is_empty = !output.text || output.bytes == 0;
     if (is_empty && output.exit_code != 0) {
         free(output.text);
         return response_from_error(502, output.problem[0] ? output.problem : "mcomp exited without a message");
@@ -93,8 +123,12 @@ static struct web_response run_list_command(void *arg)
     if (list->kept_members)
         filter_members(list, &output);
     bool has_failed = output.exit_code != 0 && strncmp(output.text, FAILURE, sizeof FAILURE - 1) == 0;
-    struct web_response response = {.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_truncated = output.is_truncated};
-    if (!has_failed && output.exit_code != 0) /* `mcomp clients` prints partial results, and names unreachable nodes on standard error */
+    struct web_response response = {.code = has_failed ? 502 : 200,
+                                    .text = output.text,
+                                    .bytes = output.bytes,
+                                    .is_truncated = output.is_truncated};
+    /* `mcomp clients` prints partial results, and names unreachable nodes on standard error */
+    if (!has_failed && output.exit_code != 0)
         snprintf(response.warning, sizeof response.warning, "%s", output.problem);
     return response;
 }
@@ -104,11 +138,13 @@ static bool build_cache_key(const struct invocation *invocation, char key[RESPON
 {
     size_t used = 0;
     for (unsigned i = 1; i < invocation->command_line.count && used < RESPONSE_KEY_BYTES; i++)
-        used += (size_t)snprintf(key + used, RESPONSE_KEY_BYTES - used, "%zu %s ", strlen(invocation->command_line.word[i]), invocation->command_line.word[i]);
+        used += (size_t)snprintf(key + used, RESPONSE_KEY_BYTES - used, "%zu %s ",
+                                 strlen(invocation->command_line.word[i]), invocation->command_line.word[i]);
     return used < RESPONSE_KEY_BYTES;
 }
 
-struct web_response list_endpoint_run(const struct list_context *context, const struct list_endpoint *list, const char *const value[2])
+struct web_response list_endpoint_run(const struct list_context *context, const struct list_endpoint *list,
+                                      const char *const value[2])
 {
     struct invocation invocation = {.list = list};
     char key[RESPONSE_KEY_BYTES];

@@ -25,10 +25,13 @@ const struct list_endpoint *list_endpoint_find(const char *path);
 /** The response cache, and how to invoke mcomp. */
 struct list_context {
     struct response_cache *responses;
-    const char *program, *const *grid_args; /* path of mcomp, and the arguments that select the grid; see struct web_options */
+    /* path of mcomp, and the arguments that select the grid; see struct web_options */
+    const char *program, *const *grid_args;
 };
 
-/** Runs the endpoint's command with the operands in `value`, or returns its cached response. The caller frees the response's text. */
-struct web_response list_endpoint_run(const struct list_context *context, const struct list_endpoint *list, const char *const value[2]);
+/** Runs the endpoint's command with the operands in `value`, or returns its cached response. The caller frees the
+ *  response's text. */
+struct web_response list_endpoint_run(const struct list_context *context, const struct list_endpoint *list,
+                                      const char *const value[2]);
 
 #endif

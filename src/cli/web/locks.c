@@ -19,14 +19,16 @@ static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < count; i++) {
-        text_make_utf8(holders[i].name, strlen(holders[i].name)); /* sanitize the name, since clients choose it freely */
-        json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "name", holders[i].name, "user", holders[i].user, "held_ms",
-                                              (json_int_t)holders[i].held_ms));
+        /* sanitize the name, since clients choose it freely */
+        text_make_utf8(holders[i].name, strlen(holders[i].name));
+        json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "name", holders[i].name, "user", holders[i].user,
+                                              "held_ms", (json_int_t)holders[i].held_ms));
     }
     return list;
 }
 
-/** Describes a lock as JSON. Returns NULL if the node has never seen the region used as a lock, or on failure, which sets `error`. */
+/** Describes a lock as JSON. Returns NULL if the node has never seen the region used as a lock, or on failure, which
+ *  sets `error`. */
 static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *region, struct mcomp_error *error)
 {
     struct mcomp_lock_holder holders[HOLDERS_MAX];
@@ -34,8 +36,9 @@ static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *reg
     error->status = mcomp_lock_watch(grid, region->address, 0, 0, &state, holders, HOLDERS_MAX, error);
     if (error->status != MCOMP_OK || (state.number == 0 && state.holders + state.waiting + state.unclaimed == 0))
         return NULL;
-    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o}", "name", region->name, "shared", state.shared, "total", (json_int_t)state.holders, "waiting",
-                     (json_int_t)state.waiting, "unclaimed", (json_int_t)state.unclaimed, "holders",
+    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o}", "name", region->name, "shared", state.shared, "total",
+                     (json_int_t)state.holders, "waiting", (json_int_t)state.waiting, "unclaimed",
+                     (json_int_t)state.unclaimed, "holders",
                      holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX));
 }
 

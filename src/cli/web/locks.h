@@ -6,8 +6,9 @@
 #include "cli/web/responses.h"
 #include "mcomp.h"
 
-/** Returns [{"name": TEXT, "shared": B, "total": N, "waiting": N, "unclaimed": N, "holders": [{"name": TEXT, "user": TEXT, "held_ms": N}]}], with the first
- *  holders of each lock. The response is cached for a second, or longer if it was slow to build. The caller frees its text. */
+/** Returns [{"name": TEXT, "shared": B, "total": N, "waiting": N, "unclaimed": N, "holders": [{"name": TEXT, "user":
+ *  TEXT, "held_ms": N}]}], with the first holders of each lock. The response is cached for a second, or longer if it
+ *  was slow to build. The caller frees its text. */
 struct web_response locks_get_response(struct response_cache *responses, struct mcomp *grid);
 
 #endif

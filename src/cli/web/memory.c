@@ -12,7 +12,8 @@
 
 /* ---- parsing numbers ---- */
 
-/** Parses a decimal number, and stores the following character in *end. Returns false unless that is NUL or one of `ends`. Advances *text. */
+/** Parses a decimal number, and stores the following character in *end. Returns false unless that is NUL or one of
+ *  `ends`. Advances *text. */
 static bool parse_number(const char **text, uint64_t *number, const char *ends, char *end)
 {
     char *stop;
@@ -41,18 +42,19 @@ static bool parse_range(const char **text, uint64_t *first, uint64_t *count, boo
 
 /* ---- the map ---- */
 
-static bool parse_runs(const struct tile_cache *tiles, const char *text, uint64_t cell_bytes, struct tile_run run[RUNS_MAX], struct tile_query *query,
-                       unsigned *count)
+static bool parse_runs(const struct tile_cache *tiles, const char *text, uint64_t cell_bytes,
+                       struct tile_run run[RUNS_MAX], struct tile_query *query, unsigned *count)
 {
-    uint64_t tile_bytes = cell_bytes * TILE_CELLS, all = (tiles->segment_bytes + tile_bytes - 1) / tile_bytes, node, next = 0;
+    uint64_t tile_bytes = cell_bytes * TILE_CELLS, all = (tiles->segment_bytes + tile_bytes - 1) / tile_bytes, node,
+             next = 0;
     char end;
     *count = 0;
     query->run = run;
     for (bool more = true; more; query->runs++) {
         struct tile_run *current = &run[query->runs];
-        if (query->runs == RUNS_MAX || !parse_number(&text, &node, ":", &end) || end != ':' || node >= mcomp_total_nodes(tiles->grid) ||
-            !parse_range(&text, &current->first, &current->count, &more) || current->first >= all || current->count > all - current->first ||
-            current->count > TILES_MAX - *count)
+        if (query->runs == RUNS_MAX || !parse_number(&text, &node, ":", &end) || end != ':' ||
+            node >= mcomp_total_nodes(tiles->grid) || !parse_range(&text, &current->first, &current->count, &more) ||
+            current->first >= all || current->count > all - current->first || current->count > TILES_MAX - *count)
             return false;
         if (query->runs && (node < current[-1].node || (node == current[-1].node && current->first < next)))
             return false;
@@ -81,22 +83,28 @@ static bool parse_bounded(const char *text, uint64_t min, uint64_t max, uint64_t
 }
 
 /** Shades each cell by the fraction of its pages that differ. */
-static void shade_changes(const struct tile_cache *tiles, const struct changes *changes, const struct tile_query *query, uint8_t *shades)
+static void shade_changes(const struct tile_cache *tiles, const struct changes *changes, const struct tile_query *query,
+                          uint8_t *shades)
 {
     size_t hint = 0;
     for (unsigned i = 0; i < query->runs; i++) {
         const struct tile_run *run = &query->run[i];
         uint64_t base = run->node * tiles->segment_bytes, at = run->first * TILE_CELLS * query->cell_bytes;
         for (uint64_t n = 0; n < run->count * TILE_CELLS; n++, at += query->cell_bytes) {
-            uint64_t end = at + query->cell_bytes < tiles->segment_bytes ? at + query->cell_bytes : tiles->segment_bytes;
-            *shades++ = at < end ? tile_shade_changed(changes_count_pages(changes, base + at, base + end, &hint), query->cell_bytes) : TILE_OUTSIDE;
+            uint64_t end =
+                at + query->cell_bytes < tiles->segment_bytes ? at + query->cell_bytes : tiles->segment_bytes;
+            *shades++ = at < end ? tile_shade_changed(changes_count_pages(changes, base + at, base + end, &hint),
+                                                      query->cell_bytes)
+                                 : TILE_OUTSIDE;
         }
     }
 }
 
-enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params, struct web_response *response, struct err *err)
+enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params,
+                                 struct web_response *response, struct err *err)
 {
-    const char *cell = params->cell, *runs = params->tiles, *by = params->changes ? "changed" : params->by, *since = params->since;
+    const char *cell = params->cell, *runs = params->tiles, *by = params->changes ? "changed" : params->by,
+               *since = params->since;
     struct tile_run run[RUNS_MAX];
     struct tile_query query = {0};
     unsigned count;
@@ -111,10 +119,12 @@ enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_para
     if (params->after && !parse_bounded(params->after, 0, UINT32_MAX, &after_s))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "after: use seconds since 1970");
     if (!runs || !parse_runs(tiles, runs, query.cell_bytes, run, &query, &count))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "tiles: use NODE:FIRST-LAST,... in their order, with at most %u tiles of the grid", TILES_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "tiles: use NODE:FIRST-LAST,... in their order, with at most %u tiles of the grid", TILES_MAX);
     query.since_round = (uint32_t)round;
     query.since_s = (uint32_t)after_s;
-    *response = (struct web_response){.code = 200, .text = malloc((size_t)count * TILE_CELLS), .bytes = (size_t)count * TILE_CELLS};
+    *response = (struct web_response){
+        .code = 200, .text = malloc((size_t)count * TILE_CELLS), .bytes = (size_t)count * TILE_CELLS};
     if (!response->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     if (params->changes)
@@ -134,14 +144,16 @@ struct page_reader {
     size_t regions;
 };
 
-/** Reads the parts of a page that are inside regions, and zeroes the rest. Rights by name stop at a region's last byte, which may be within a page.
- *  Errors: PERMISSION_DENIED if the page has no region that the user may see; those of mcomp_read(). */
+/** Reads the parts of a page that are inside regions, and zeroes the rest. Rights by name stop at a region's last byte,
+ *  which may be within a page. Errors: PERMISSION_DENIED if the page has no region that the user may see; those of
+ *  mcomp_read(). */
 static enum mcomp_status read_regions_in_page(struct page_reader *reader, uint64_t address, uint8_t *page)
 {
     enum mcomp_status code = MCOMP_PERMISSION_DENIED;
     if (!reader->region) {
         reader->region = calloc(REGION_SLOTS_MAX, sizeof *reader->region);
-        if (!reader->region || mcomp_region_list(reader->grid, reader->region, REGION_SLOTS_MAX, &reader->regions, TIMEOUT_MS, NULL) != MCOMP_OK)
+        if (!reader->region || mcomp_region_list(reader->grid, reader->region, REGION_SLOTS_MAX, &reader->regions,
+                                                 TIMEOUT_MS, NULL) != MCOMP_OK)
             reader->regions = 0;
     }
     memset(page, 0, MCOMP_PAGE_BYTES);
@@ -149,7 +161,8 @@ static enum mcomp_status read_regions_in_page(struct page_reader *reader, uint64
         const struct mcomp_region_info *region = &reader->region[i];
         uint64_t from = region->address > address ? region->address : address, end = region->address + region->bytes;
         end = end < address + MCOMP_PAGE_BYTES ? end : address + MCOMP_PAGE_BYTES;
-        if (from < end && (code = mcomp_read(reader->grid, from, page + (from - address), end - from, TIMEOUT_MS, NULL)) != MCOMP_OK)
+        if (from < end &&
+            (code = mcomp_read(reader->grid, from, page + (from - address), end - from, TIMEOUT_MS, NULL)) != MCOMP_OK)
             break;
     }
     return code;
@@ -166,7 +179,8 @@ static void read_pages(struct page_reader *reader, uint64_t first, uint64_t coun
     const bool is_denied = code == MCOMP_PERMISSION_DENIED && count > 1;
     for (uint64_t i = 0; i < count; i++, to += 1 + MCOMP_PAGE_BYTES) {
         if (is_denied && node != reader->unreachable)
-            code = mcomp_read(grid, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES, TIMEOUT_MS, NULL);
+            code = mcomp_read(grid, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES,
+                              TIMEOUT_MS, NULL);
         const bool is_partial = code == MCOMP_PERMISSION_DENIED;
         if (is_partial)
             code = read_regions_in_page(reader, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES);
@@ -181,9 +195,11 @@ static void read_pages(struct page_reader *reader, uint64_t first, uint64_t coun
     free(bytes);
 }
 
-enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response, struct err *err)
+enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response,
+                                   struct err *err)
 {
-    uint64_t all = mcomp_total_size(grid) / MCOMP_PAGE_BYTES, node_pages = mcomp_segment_size(grid) / MCOMP_PAGE_BYTES, first, count;
+    uint64_t all = mcomp_total_size(grid) / MCOMP_PAGE_BYTES, node_pages = mcomp_segment_size(grid) / MCOMP_PAGE_BYTES,
+             first, count;
     const size_t capacity = (size_t)MEMORY_PAGES_MAX * (1 + MCOMP_PAGE_BYTES);
     struct page_reader reader = {.grid = grid, .unreachable = UINT32_MAX};
     *response = (struct web_response){.code = 200, .text = malloc(capacity)};
@@ -194,11 +210,13 @@ enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct
             count > (capacity - response->bytes) / (1 + MCOMP_PAGE_BYTES)) {
             free(response->text);
             free(reader.region);
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "pages: use FIRST-LAST,... with at most %u pages of the grid", MEMORY_PAGES_MAX);
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "pages: use FIRST-LAST,... with at most %u pages of the grid",
+                           MEMORY_PAGES_MAX);
         }
         for (uint64_t part; count; first += part, count -= part) {
             part = node_pages - first % node_pages < count ? node_pages - first % node_pages : count;
-            read_pages(&reader, first, part, (uint32_t)(first / node_pages), (uint8_t *)response->text + response->bytes);
+            read_pages(&reader, first, part, (uint32_t)(first / node_pages),
+                       (uint8_t *)response->text + response->bytes);
             response->bytes += part * (1 + MCOMP_PAGE_BYTES);
         }
     }

@@ -20,8 +20,10 @@ struct map_params {
     const struct changes *changes; /* if set, colour by these differences and ignore `by` */
 };
 
-/** Returns one shade byte per cell of the requested tiles. The caller frees the response's text. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params, struct web_response *response, struct err *err);
+/** Returns one shade byte per cell of the requested tiles. The caller frees the response's text. Errors:
+ *  INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params,
+                                            struct web_response *response, struct err *err);
 
 enum page_status {
     PAGE_UNKNOWN = 0,
@@ -29,8 +31,9 @@ enum page_status {
     PAGE_REGIONS_READ = 2 /* only the bytes inside regions that the user may see were read */
 };
 
-/** Reads the 4096-byte pages whose numbers are listed in `pages` as "FIRST-LAST,FIRST". For each page, the response has an enum page_status in one byte,
- *  followed by the page's contents. Bytes that could not be read are zero. */
-MUST_CHECK enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response, struct err *err);
+/** Reads the 4096-byte pages whose numbers are listed in `pages` as "FIRST-LAST,FIRST". For each page, the response has
+ *  an enum page_status in one byte, followed by the page's contents. Bytes that could not be read are zero. */
+MUST_CHECK enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response,
+                                              struct err *err);
 
 #endif

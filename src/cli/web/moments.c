@@ -48,13 +48,16 @@ static enum mcomp_status wait_until_ready(struct past_state *moment, struct err 
     if (code != MCOMP_OK)
         return code;
     json_t *json = json_loads(line, 0, NULL);
-    const char *path = json_string_value(json_object_get(json, "path")), *file = json_string_value(json_object_get(json, "file"));
+    const char *path = json_string_value(json_object_get(json, "path")),
+               *file = json_string_value(json_object_get(json, "file"));
     const char *error_text = json_string_value(json_object_get(json_object_get(json, "error"), "text"));
     snprintf(moment->path, sizeof moment->path, "%s", path ? path : "");
     snprintf(moment->file, sizeof moment->file, "%s", file ? file : "");
-    moment->time_ms = (uint64_t)(json_number_value(json_object_get(json_object_get(json, "header"), "cut_utc_ns")) / 1e6);
+    moment->time_ms =
+        (uint64_t)(json_number_value(json_object_get(json_object_get(json, "header"), "cut_utc_ns")) / 1e6);
     if (!path)
-        code = err_set(err, MCOMP_UNAVAILABLE, "%s", error_text ? error_text : "mcomp serve did not say where its file is");
+        code = err_set(err, MCOMP_UNAVAILABLE, "%s",
+                       error_text ? error_text : "mcomp serve did not say where its file is");
     json_decref(json);
     return code;
 }
@@ -68,23 +71,34 @@ static void destroy_past_state(void *object)
     free(moment);
 }
 
-static enum mcomp_status start_server(const struct past_state_cache *moments, struct past_state *moment, const char *name, unsigned number, struct err *err)
+static enum mcomp_status start_server(const struct past_state_cache *moments, struct past_state *moment,
+                                      const char *name, unsigned number, struct err *err)
 {
     struct command_line command_line = {0};
     struct mcomp_error error;
     char listen[96];
     snprintf(moment->config, sizeof moment->config, "%s/%u.cfg", moments->directory, number);
-    snprintf(listen, sizeof listen, "%s:%u", moments->directory, 1 + number % (UINT16_MAX / GRID_NODES_MAX) * GRID_NODES_MAX);
-    const char *const all[] = {moments->program, "--json", moments->grid_args[0], moments->grid_args[1], "serve", "--listen", listen,
-                               "--write-config", moment->config, "--", name};
+    snprintf(listen, sizeof listen, "%s:%u", moments->directory,
+             1 + number % (UINT16_MAX / GRID_NODES_MAX) * GRID_NODES_MAX);
+    const char *const all[] = {moments->program,
+                               "--json",
+                               moments->grid_args[0],
+                               moments->grid_args[1],
+                               "serve",
+                               "--listen",
+                               listen,
+                               "--write-config",
+                               moment->config,
+                               "--",
+                               name};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         command_add(&command_line, all[i]);
     enum mcomp_status code = command_start(&moment->command, &command_line, err);
     if (code != MCOMP_OK)
         return code;
     code = wait_until_ready(moment, err);
-    if (code == MCOMP_OK &&
-        (mcomp_open(&moment->grid, moment->config, NULL, &error) != MCOMP_OK || mcomp_refresh_nodes(moment->grid, MCOMP_TIMEOUT_DEFAULT, &error) != MCOMP_OK))
+    if (code == MCOMP_OK && (mcomp_open(&moment->grid, moment->config, NULL, &error) != MCOMP_OK ||
+                             mcomp_refresh_nodes(moment->grid, MCOMP_TIMEOUT_DEFAULT, &error) != MCOMP_OK))
         code = err_set(err, error.status, "%s", error.text);
     if (code != MCOMP_OK) {
         mcomp_close(moment->grid);
@@ -108,7 +122,8 @@ static enum mcomp_status create_past_state(void *arg, const char *name, void **o
     return code;
 }
 
-enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const char *program, const char *const *grid_args, struct err *err)
+enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const char *program,
+                                        const char *const *grid_args, struct err *err)
 {
     *moments = (struct past_state_cache){.program = program, .grid_args = grid_args};
     const char *directory = getenv("TMPDIR");
@@ -116,7 +131,8 @@ enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const 
                      directory && directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
     if (n < 0 || !mkdtemp(moments->directory)) /* created with mode 0700 */
         return err_sys(err, errno, "cannot create a directory in %s", directory ? directory : "/tmp");
-    object_cache_open(&moments->cache, &(struct object_callbacks){.create = create_past_state, .destroy = destroy_past_state, .arg = moments});
+    object_cache_open(&moments->cache, &(struct object_callbacks){
+                                           .create = create_past_state, .destroy = destroy_past_state, .arg = moments});
     return MCOMP_OK;
 }
 
@@ -133,7 +149,8 @@ enum mcomp_status past_state_check_name(const char *name, struct err *err)
     return err_set(err, MCOMP_INVALID_ARGUMENT, "at: use the name of a snapshot that the nodes have");
 }
 
-enum mcomp_status past_state_acquire(struct past_state_cache *moments, const char *name, struct past_state **moment, struct err *err)
+enum mcomp_status past_state_acquire(struct past_state_cache *moments, const char *name, struct past_state **moment,
+                                     struct err *err)
 {
     void *object = NULL;
     enum mcomp_status code = past_state_check_name(name, err);

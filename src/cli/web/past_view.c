@@ -13,7 +13,8 @@
 
 /* ---- comparisons ---- */
 
-typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err);
+typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const struct comparison_query *query,
+                                        json_t **json, struct err *err);
 
 static bool parse_parameter(const struct comparison_query *query, const char *name, uint64_t *number)
 {
@@ -25,7 +26,8 @@ static bool parse_parameter(const struct comparison_query *query, const char *na
     return *end == '\0';
 }
 
-static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err)
+static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const struct comparison_query *query,
+                                    json_t **json, struct err *err)
 {
     uint64_t address, length;
     if (!parse_parameter(query, "address", &address) || !parse_parameter(query, "length", &length))
@@ -33,10 +35,12 @@ static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const
     return details_diff_bytes(moments, address, length, json, err);
 }
 
-static enum mcomp_status diff_keys(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err)
+static enum mcomp_status diff_keys(const struct past_state_pair *moments, const struct comparison_query *query,
+                                   json_t **json, struct err *err)
 {
     const char *name = query->get_parameter(query->arg, "name");
-    return name ? details_diff_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is not a string");
+    return name ? details_diff_keys(moments, name, json, err)
+                : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is not a string");
 }
 
 static const struct {
@@ -57,8 +61,9 @@ bool is_comparison_endpoint(const char *path)
     return find_endpoint(path) < sizeof endpoints / sizeof *endpoints;
 }
 
-static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_function *diff, const char *from, const char *to,
-                                  const struct changes *changes, const struct comparison_query *query, json_t **json, struct err *err)
+static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_function *diff, const char *from,
+                                  const char *to, const struct changes *changes, const struct comparison_query *query,
+                                  json_t **json, struct err *err)
 {
     struct past_state *before, *after;
     enum mcomp_status code = past_state_acquire(comparisons->moments, from, &before, err);
@@ -73,8 +78,10 @@ static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_fun
     return code;
 }
 
-/** Lists the changed regions. As a baseline, includes the changes from the parameter `usual` to `from`, if that state is still available. */
-static json_t *list_changed_regions(struct comparison_cache *comparisons, const char *from, const struct changes *changes, const struct comparison_query *query)
+/** Lists the changed regions. As a baseline, includes the changes from the parameter `usual` to `from`, if that state
+ *  is still available. */
+static json_t *list_changed_regions(struct comparison_cache *comparisons, const char *from,
+                                    const struct changes *changes, const struct comparison_query *query)
 {
     const char *usual = query->get_parameter(query->arg, "usual");
     const struct changes *earlier = NULL;
@@ -87,8 +94,9 @@ static json_t *list_changed_regions(struct comparison_cache *comparisons, const 
     return json;
 }
 
-enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path, const struct comparison_query *query,
-                                            struct web_response *response, struct err *err)
+enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path,
+                                            const struct comparison_query *query, struct web_response *response,
+                                            struct err *err)
 {
     const char *from = query->get_parameter(query->arg, "from"), *to = query->get_parameter(query->arg, "to");
     const struct changes *changes;
@@ -104,7 +112,8 @@ enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons
     else
         json = list_changed_regions(comparisons, from, changes, query);
     comparison_release(comparisons, changes);
-    *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
+    *response =
+        (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
     response->bytes = response->text ? strlen(response->text) : 0;
     json_decref(json);
     return code == MCOMP_OK && !response->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
@@ -119,7 +128,8 @@ void download_ticket_issue(struct download_ticket_table *tickets, const char *na
     for (size_t i = 0; i < sizeof random; i++)
         snprintf(text + 2 * i, 3, "%02x", random[i]);
     pthread_mutex_lock(&tickets->lock);
-    struct download_ticket *ticket = &tickets->ticket[tickets->next++ % (sizeof tickets->ticket / sizeof *tickets->ticket)];
+    struct download_ticket *ticket =
+        &tickets->ticket[tickets->next++ % (sizeof tickets->ticket / sizeof *tickets->ticket)];
     *ticket = (struct download_ticket){.expires_ns = clock_mono_ns() + TICKET_NS};
     memcpy(ticket->secret, text, sizeof ticket->secret);
     snprintf(ticket->name, sizeof ticket->name, "%s", name);

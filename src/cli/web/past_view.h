@@ -14,13 +14,15 @@ struct comparison_query {
     void *arg;
 };
 
-/** Returns true if `path` is a comparison endpoint. All require the parameters `from` and `to`. /api/changes also accepts `usual`, an earlier state that starts
- *  the baseline interval; /api/places requires `address` and `length`; /api/keys requires `name`. */
+/** Returns true if `path` is a comparison endpoint. All require the parameters `from` and `to`. /api/changes also
+ *  accepts `usual`, an earlier state that starts the baseline interval; /api/places requires `address` and `length`;
+ *  /api/keys requires `name`. */
 bool is_comparison_endpoint(const char *path);
 
-/** Handles a comparison request. The caller frees the response's text. Errors: those of comparison_acquire(); INVALID_ARGUMENT if a parameter is missing or
- *  malformed. */
-MUST_CHECK enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path, const struct comparison_query *query,
+/** Handles a comparison request. The caller frees the response's text. Errors: those of comparison_acquire();
+ *  INVALID_ARGUMENT if a parameter is missing or malformed. */
+MUST_CHECK enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path,
+                                                       const struct comparison_query *query,
                                                        struct web_response *response, struct err *err);
 
 /* ---- download tickets ---- */
@@ -43,7 +45,8 @@ struct download_ticket_table {
 
 /** Issues a ticket for the named past state. The ticket is valid for one download within a minute. */
 void download_ticket_issue(struct download_ticket_table *tickets, const char *name, char text[TICKET_BYTES]);
-/** Consumes a ticket, and stores the name of its past state in `name`. Returns false if the ticket is unknown, used or expired. */
+/** Consumes a ticket, and stores the name of its past state in `name`. Returns false if the ticket is unknown, used or
+ *  expired. */
 bool download_ticket_redeem(struct download_ticket_table *tickets, const char *text, char name[PAST_STATE_NAME_BYTES]);
 
 #endif

@@ -9,7 +9,8 @@
 #include "mcomp_look.h"
 
 #define TIMEOUT_MS 20000u
-#define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30) /* memory covered by one request; bounds the delay for other clients */
+/* memory covered by one request; bounds the delay for other clients */
+#define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30)
 
 enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err)
 {
@@ -32,8 +33,10 @@ enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info 
     return err_set(err, error.status, "%s", error.text);
 }
 
-/** Adds to *pages the number of pages in [from, end) written since the snapshot `since_round`. The range must be page-aligned. */
-static enum mcomp_status count_written(struct mcomp *grid, uint64_t from, uint64_t end, uint32_t since_round, uint64_t *pages, struct err *err)
+/** Adds to *pages the number of pages in [from, end) written since the snapshot `since_round`. The range must be
+ *  page-aligned. */
+static enum mcomp_status count_written(struct mcomp *grid, uint64_t from, uint64_t end, uint32_t since_round,
+                                       uint64_t *pages, struct err *err)
 {
     const uint64_t node_bytes = mcomp_segment_size(grid);
     struct mcomp_error error;
@@ -50,14 +53,16 @@ static enum mcomp_status count_written(struct mcomp *grid, uint64_t from, uint64
     return MCOMP_OK;
 }
 
-static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, json_t *list, uint64_t *named, struct err *err)
+static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, json_t *list, uint64_t *named,
+                                      struct err *err)
 {
     struct mcomp_region_info *region;
     size_t count;
     enum mcomp_status code = regions_list_all(grid, &region, &count, err);
     for (size_t i = 0; code == MCOMP_OK && i < count; i++) {
         uint64_t from = region[i].address / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES, pages = 0;
-        uint64_t end = (region[i].address + region[i].bytes + MCOMP_PAGE_BYTES - 1) / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES;
+        uint64_t end =
+            (region[i].address + region[i].bytes + MCOMP_PAGE_BYTES - 1) / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES;
         code = count_written(grid, from, end, since_round, &pages, err);
         if (pages)
             json_array_append_new(list, json_pack("{s:s, s:I}", "name", region[i].name, "pages", (json_int_t)pages));
@@ -67,15 +72,18 @@ static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, 
     return code;
 }
 
-enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round, struct web_response *response, struct err *err)
+enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round, struct web_response *response,
+                                        struct err *err)
 {
     uint64_t all = 0, named = 0;
     json_t *list = json_array();
     enum mcomp_status code = list_written(grid, since_round, list, &named, err);
     if (code == MCOMP_OK)
         code = count_written(grid, 0, mcomp_total_size(grid), since_round, &all, err);
-    json_t *json = json_pack("{s:o, s:I}", "regions", list, "unnamed_pages", (json_int_t)(all > named ? all - named : 0));
-    *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
+    json_t *json =
+        json_pack("{s:o, s:I}", "regions", list, "unnamed_pages", (json_int_t)(all > named ? all - named : 0));
+    *response =
+        (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
     response->bytes = response->text ? strlen(response->text) : 0;
     json_decref(json);
     return code == MCOMP_OK && !response->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;

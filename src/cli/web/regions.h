@@ -9,11 +9,15 @@
 #include "cli/web/responses.h"
 #include "mcomp_region.h"
 
-/** Lists all regions, sorted by address. On success, *list is not NULL, and the caller frees it. Errors: those of mcomp_region_list(). */
-MUST_CHECK enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err);
+/** Lists all regions, sorted by address. On success, *list is not NULL, and the caller frees it. Errors: those of
+ *  mcomp_region_list(). */
+MUST_CHECK enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count,
+                                              struct err *err);
 
-/** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages": N}], "unnamed_pages": N}. Omits
- *  unchanged regions. The caller frees the response's text. Errors: those of mcomp_map(). */
-MUST_CHECK enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round, struct web_response *response, struct err *err);
+/** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages":
+ *  N}], "unnamed_pages": N}. Omits unchanged regions. The caller frees the response's text. Errors: those of
+ *  mcomp_map(). */
+MUST_CHECK enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round,
+                                                   struct web_response *response, struct err *err);
 
 #endif

@@ -57,7 +57,8 @@ static struct web_response copy_response(const struct web_response *from)
     return to;
 }
 
-/** Returns the key's entry, reusing a free or the least recently used one if needed. Returns NULL if all entries are being refreshed, or if out of memory. */
+/** Returns the key's entry, reusing a free or the least recently used one if needed. Returns NULL if all entries are
+ *  being refreshed, or if out of memory. */
 static struct response_cache_entry *find_entry(struct response_cache *responses, const char *key)
 {
     struct response_cache_entry **oldest = NULL;
@@ -82,16 +83,19 @@ static struct response_cache_entry *find_entry(struct response_cache *responses,
     return *oldest;
 }
 
-static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns, uint32_t cache_ms)
+static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns,
+                     uint32_t cache_ms)
 {
-    uint64_t backoff_ns = entry->duration_ns * COST_FACTOR < LIFETIME_MAX_NS ? entry->duration_ns * COST_FACTOR : LIFETIME_MAX_NS;
+    uint64_t backoff_ns =
+        entry->duration_ns * COST_FACTOR < LIFETIME_MAX_NS ? entry->duration_ns * COST_FACTOR : LIFETIME_MAX_NS;
     uint64_t fresh_ns = (uint64_t)cache_ms * 1000000;
     bool is_complete = entry->response.code == 200 && !entry->response.warning[0];
     uint64_t lifetime_ns = !is_complete ? ERROR_NS : backoff_ns > fresh_ns ? backoff_ns : fresh_ns;
     return entry->built_ns && entry->generation == responses->generation && now_ns < entry->built_ns + lifetime_ns;
 }
 
-static void refresh_entry(struct response_cache *responses, struct response_cache_entry *entry, response_builder *build, void *arg)
+static void refresh_entry(struct response_cache *responses, struct response_cache_entry *entry, response_builder *build,
+                          void *arg)
 {
     entry->is_refreshing = true;
     entry->generation = responses->generation;
@@ -107,7 +111,8 @@ static void refresh_entry(struct response_cache *responses, struct response_cach
     pthread_cond_broadcast(&responses->refreshed);
 }
 
-struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms, response_builder *build, void *arg)
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms,
+                                       response_builder *build, void *arg)
 {
     if (strlen(key) >= RESPONSE_KEY_BYTES)
         return build(arg);

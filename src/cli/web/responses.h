@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** HTTP responses, and a cache that shares them between browser tabs, so that the load on the grid does not grow with the number of tabs. */
+/** HTTP responses, and a cache that shares them between browser tabs, so that the load on the grid does not grow with
+ *  the number of tabs. */
 #ifndef CLI_WEB_RESPONSES_H
 #define CLI_WEB_RESPONSES_H
 
@@ -16,14 +17,15 @@
 #define RESPONSE_KEY_BYTES 2300u /* fits a command line with a dictionary's name and a key */
 
 struct web_response {
-    unsigned code;                /* HTTP status */
-    char *text;                   /* body; owned; NULL if out of memory */
+    unsigned code; /* HTTP status */
+    char *text;    /* body; owned; NULL if out of memory */
     size_t bytes;
     bool is_truncated;            /* the body was truncated */
     char warning[ERR_TEXT_BYTES]; /* why the response is incomplete, or empty */
 };
 
-/** Builds a response from a JSON document, and releases the document. `json` may be NULL after an allocation failure. */
+/** Builds a response from a JSON document, and releases the document. `json` may be NULL after an allocation
+ *  failure. */
 struct web_response response_from_json(unsigned code, json_t *json);
 
 /** Builds a response with the body {"error": TEXT}. */
@@ -51,9 +53,11 @@ void response_cache_close(struct response_cache *responses);
 /** Callback that builds a response. It may block. */
 typedef struct web_response response_builder(void *arg);
 
-/** Returns a copy of the cached response for `key`; the caller frees its text. If the response has expired, one caller rebuilds it while the others wait.
- *  Responses expire after `cache_ms`, slow ones after up to 10 s, and errors after a second. Keys that are too long bypass the cache. */
-struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms, response_builder *build, void *arg);
+/** Returns a copy of the cached response for `key`; the caller frees its text. If the response has expired, one caller
+ *  rebuilds it while the others wait. Responses expire after `cache_ms`, slow ones after up to 10 s, and errors after a
+ *  second. Keys that are too long bypass the cache. */
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms,
+                                       response_builder *build, void *arg);
 
 /** Expires all responses, including those being built. Call it when the grid has changed. */
 void response_cache_invalidate(struct response_cache *responses);

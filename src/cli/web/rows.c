@@ -54,9 +54,10 @@ struct dict_scan {
 
 static void add_dict_row(struct row_page *page, const struct mcomp_dict_entry *entry)
 {
-    json_array_append_new(page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
-                                                values_to_json_text(entry->key, entry->key_bytes, page->value_limit), "value",
-                                                values_format(&entry->value, page->value_limit), "left_ms", (json_int_t)entry->left_ms));
+    json_array_append_new(
+        page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
+                              values_to_json_text(entry->key, entry->key_bytes, page->value_limit), "value",
+                              values_format(&entry->value, page->value_limit), "left_ms", (json_int_t)entry->left_ms));
 }
 
 static int visit_dict_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -90,7 +91,8 @@ static enum mcomp_status get_dict_entry(struct row_page *page, struct mcomp_dict
     uint64_t version;
     if (!parse_key(page->query->id, key, &entry.key_bytes))
         return reject(page, "id: use a key of valid length, in hexadecimal");
-    enum mcomp_status code = mcomp_dict_get_entry(dict, key, entry.key_bytes, &entry.value, &version, &entry.left_ms, TIMEOUT_MS, &page->error);
+    enum mcomp_status code = mcomp_dict_get_entry(dict, key, entry.key_bytes, &entry.value, &version, &entry.left_ms,
+                                                  TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK)
         add_dict_row(page, &entry);
     mcomp_value_free(&entry.value);
@@ -108,7 +110,8 @@ static enum mcomp_status list_dict(struct row_page *page)
     if (code == MCOMP_OK && page->query->id)
         code = get_dict_entry(page, dict);
     else if (code == MCOMP_OK)
-        code = mcomp_dict_scan_prefix(dict, prefix, prefix_bytes, 0, visit_dict_entry, &(struct dict_scan){.page = page}, TIMEOUT_MS, &page->error);
+        code = mcomp_dict_scan_prefix(dict, prefix, prefix_bytes, 0, visit_dict_entry,
+                                      &(struct dict_scan){.page = page}, TIMEOUT_MS, &page->error);
     mcomp_dict_close(dict);
     return code;
 }
@@ -129,8 +132,10 @@ struct job_scan {
 
 static unsigned job_rank(const struct mcomp_job *job)
 {
-    return job->state == MCOMP_JOB_FAILED ? RANK_FAILED : job->state == MCOMP_JOB_TAKEN ? RANK_TAKEN :
-           job->state == MCOMP_JOB_WAITING ? RANK_WAITING : RANK_DELAYED;
+    return job->state == MCOMP_JOB_FAILED    ? RANK_FAILED
+           : job->state == MCOMP_JOB_TAKEN   ? RANK_TAKEN
+           : job->state == MCOMP_JOB_WAITING ? RANK_WAITING
+                                             : RANK_DELAYED;
 }
 
 /** Inserts a row for the job if it belongs on the page. Returns the row, which the page owns, or NULL. */
@@ -145,8 +150,10 @@ static json_t *insert_job(struct job_scan *scan, const struct mcomp_job *job)
         return NULL;
     if (count > ROWS_MAX)
         json_array_remove(rows, --count);
-    if (json_array_insert_new(rows, at, json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[job_rank(job)], "attempts",
-                                                  (json_int_t)job->attempts, "value", values_format(&job->value, scan->page->value_limit))) != 0)
+    if (json_array_insert_new(rows, at,
+                              json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state",
+                                        rank_names[job_rank(job)], "attempts", (json_int_t)job->attempts, "value",
+                                        values_format(&job->value, scan->page->value_limit))) != 0)
         return NULL;
     memmove(scan->key + at + 1, scan->key + at, (count - at) * sizeof *scan->key);
     scan->key[at] = key;
@@ -160,7 +167,8 @@ static void insert_job_with_details(void *arg, const struct mcomp_job_info *info
     if (row && info->key_bytes)
         json_object_set_new(row, "job_key", values_to_json_text(info->key, info->key_bytes, scan->page->value_limit));
     if (row && info->job.state == MCOMP_JOB_FAILED) {
-        json_object_set_new(row, "error", values_to_json_text(info->error, strlen(info->error), scan->page->value_limit));
+        json_object_set_new(row, "error",
+                            values_to_json_text(info->error, strlen(info->error), scan->page->value_limit));
         json_object_set_new(row, "failed_at_ms", json_integer((json_int_t)info->failed_at_ms));
     }
 }
@@ -189,13 +197,16 @@ static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *job
     enum mcomp_status code = mcomp_jobs_count(jobs, &counts, TIMEOUT_MS, &page->error);
     if (code != MCOMP_OK)
         return code;
-    json_object_set_new(page->json, "counts", json_pack("{s:I, s:I, s:I, s:I}", "failed", (json_int_t)counts.failed, "taken", (json_int_t)counts.taken,
-                                                        "waiting", (json_int_t)counts.waiting, "delayed", (json_int_t)counts.delayed));
+    json_object_set_new(page->json, "counts",
+                        json_pack("{s:I, s:I, s:I, s:I}", "failed", (json_int_t)counts.failed, "taken",
+                                  (json_int_t)counts.taken, "waiting", (json_int_t)counts.waiting, "delayed",
+                                  (json_int_t)counts.delayed));
     if (scan->number) {
         code = job_queue_visit(jobs, scan->number, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
         return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
     }
-    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED && counts.failed > 0)
+    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED &&
+        counts.failed > 0)
         code = mcomp_jobs_list(jobs, 1, 0, &(uint64_t){0}, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK && scan->rank != RANK_FAILED && json_array_size(page->rows) <= ROWS_MAX)
         code = mcomp_jobs_scan(jobs, 0, visit_unfailed_job, scan, TIMEOUT_MS, &page->error);
@@ -215,7 +226,8 @@ static enum mcomp_status list_jobs(struct row_page *page)
         return reject(page, "state: use failed, taken, waiting or delayed");
     if (query->id && (!parse_number(query->id, &scan.number) || scan.number == 0))
         return reject(page, "id: use the number of a job");
-    enum mcomp_status code = mcomp_jobs_open(query->grid, query->name, &(struct mcomp_jobs_options){.must_exist = 1}, &jobs, TIMEOUT_MS, &page->error);
+    enum mcomp_status code = mcomp_jobs_open(query->grid, query->name, &(struct mcomp_jobs_options){.must_exist = 1},
+                                             &jobs, TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK)
         code = scan_jobs(&scan, jobs);
     mcomp_jobs_close(jobs);
@@ -233,8 +245,10 @@ static int visit_log_entry(void *arg, const struct mcomp_log_entry *entry)
 {
     struct log_scan *scan = arg;
     if (entry->number <= scan->newest)
-        json_array_insert_new(scan->page->rows, 0, json_pack("{s:o, s:I, s:o}", "id", number_text(entry->number), "time_ms", (json_int_t)entry->time_ms,
-                                                             "value", values_format(&entry->value, scan->page->value_limit)));
+        json_array_insert_new(scan->page->rows, 0,
+                              json_pack("{s:o, s:I, s:o}", "id", number_text(entry->number), "time_ms",
+                                        (json_int_t)entry->time_ms, "value",
+                                        values_format(&entry->value, scan->page->value_limit)));
     return entry->number >= scan->newest;
 }
 
@@ -263,7 +277,8 @@ static enum mcomp_status list_log(struct row_page *page)
     uint64_t newest = page->cursor;
     if (query->id && (!parse_number(query->id, &newest) || newest == 0))
         return reject(page, "id: use the number of an entry");
-    enum mcomp_status code = mcomp_log_open(query->grid, query->name, &(struct mcomp_log_options){.must_exist = 1}, &log, TIMEOUT_MS, &page->error);
+    enum mcomp_status code = mcomp_log_open(query->grid, query->name, &(struct mcomp_log_options){.must_exist = 1},
+                                            &log, TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK)
         code = scan_log(page, log, newest, query->id ? 1 : ROWS_MAX);
     mcomp_log_close(log);
@@ -290,7 +305,9 @@ static enum mcomp_status list_rows(struct row_page *page)
 struct web_response rows_build_response(void *arg)
 {
     const struct rows_query *query = arg;
-    struct row_page page = {.query = query, .json = json_pack("{s:[], s:n}", "rows", "next"), .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
+    struct row_page page = {.query = query,
+                            .json = json_pack("{s:[], s:n}", "rows", "next"),
+                            .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
     page.rows = json_object_get(page.json, "rows");
     enum mcomp_status code = list_rows(&page);
     if (code == MCOMP_OK)

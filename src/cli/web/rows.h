@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Paginated contents of dictionaries, job queues and event logs. Values are truncated, so that long ones do not crowd out other rows. */
+/** Paginated contents of dictionaries, job queues and event logs. Values are truncated, so that long ones do not crowd
+ *  out other rows. */
 #ifndef CLI_WEB_ROWS_H
 #define CLI_WEB_ROWS_H
 
@@ -9,7 +10,7 @@
 /** Query parameters of /api/rows. Each is NULL if absent. */
 struct rows_query {
     struct mcomp *grid;
-    const char *kind;   /* "dict", "jobs" or "log" */
+    const char *kind; /* "dict", "jobs" or "log" */
     const char *name;
     const char *cursor; /* the "next" member of the previous page */
     const char *state;  /* list only jobs in this state */
@@ -17,12 +18,14 @@ struct rows_query {
     const char *prefix; /* list only keys that start with these bytes, in hexadecimal */
 };
 
-/** Returns {"rows": [{"id": TEXT, "value": TEXT, ...}], "next": TEXT or null, ...} for a struct rows_query, or an error. Blocks. Suits response_cache_get().
+/** Returns {"rows": [{"id": TEXT, "value": TEXT, ...}], "next": TEXT or null, ...} for a struct rows_query, or an
+ *  error. Blocks. Suits response_cache_get().
  *
  *  dict  in scan order. Rows have "key" and "left_ms".
- *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". Failed jobs have "error" and "failed_at_ms", which are
- *        empty and 0 if unknown. They, and a job selected by `id`, may have "job_key". "counts" has the number of jobs in each state. If the queue is too
- *        long to scan, "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
+ *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". Failed jobs have
+ *        "error" and "failed_at_ms", which are empty and 0 if unknown. They, and a job selected by `id`, may have
+ *        "job_key". "counts" has the number of jobs in each state. If the queue is too long to scan, "scanned" is the
+ *        number of jobs that were considered besides the failed ones, which are always complete.
  *  log   newest first. Rows have "time_ms". "first" and "last" are the numbers of the log's entries. */
 struct web_response rows_build_response(void *query);
 

@@ -12,13 +12,15 @@
 #include "core/regions/format.h"
 
 #define FRESH_NS UINT64_C(900000000)
-#define RETRY_NS UINT64_C(3000000000) /* delay before retrying an unreachable node */
+#define RETRY_NS UINT64_C(3000000000)   /* delay before retrying an unreachable node */
 #define DENIED_NS UINT64_C(15000000000) /* delay before retrying a tile that the user may not read */
 #define REGIONS_FRESH_NS UINT64_C(3000000000)
-#define REQUEST_MAX_NS UINT64_C(5000000) /* cap on the cost charged for a request; anything longer is a network delay or a stall */
-#define COST_FACTOR 100u                      /* after polling a node, wait for this multiple of the cost */
+/* cap on the cost charged for a request; anything longer is a network delay or a stall */
+#define REQUEST_MAX_NS UINT64_C(5000000)
+#define COST_FACTOR 100u /* after polling a node, wait for this multiple of the cost */
 #define TIMEOUT_MS 1000u
-#define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30) /* memory covered by one request; bounds the delay for other clients */
+/* memory covered by one request; bounds the delay for other clients */
+#define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30)
 #define AGE_MAX_S 21600.
 #define DECADES 6.
 
@@ -29,12 +31,12 @@ struct tile_key { /* has no padding, so memcmp() can compare keys */
 
 struct tile {
     struct tile_key key;
-    uint64_t last_used;     /* value of the cache's lru_clock at the last use */
-    uint64_t fetched_ns;    /* time of the last fetch, or 0 if there was none */
-    bool is_denied;         /* the last request failed with PERMISSION_DENIED */
-    uint64_t partial_ns;    /* with is_denied: time of the last fetch of the cells inside regions, or 0 */
+    uint64_t last_used;           /* value of the cache's lru_clock at the last use */
+    uint64_t fetched_ns;          /* time of the last fetch, or 0 if there was none */
+    bool is_denied;               /* the last request failed with PERMISSION_DENIED */
+    uint64_t partial_ns;          /* with is_denied: time of the last fetch of the cells inside regions, or 0 */
     bool is_readable[TILE_CELLS]; /* with is_denied: the cells that this fetch got */
-    uint32_t now_s;         /* the node's wall clock at the last fetch */
+    uint32_t now_s;               /* the node's wall clock at the last fetch */
     uint64_t writes[TILE_CELLS];
     float rate[TILE_CELLS]; /* writes per second between the last two fetches */
     uint32_t last_write_s[TILE_CELLS], pages_changed[TILE_CELLS];
@@ -59,8 +61,8 @@ void tile_cache_close(struct tile_cache *tiles)
 
 /* ---- tile cache ---- */
 
-/** Returns the cached tile, or an empty one that replaces the least recently used. The search starts after index *hint, which is updated. Returns NULL if
- *  out of memory. */
+/** Returns the cached tile, or an empty one that replaces the least recently used. The search starts after index *hint,
+ *  which is updated. Returns NULL if out of memory. */
 static struct tile *find_tile(struct tile_cache *tiles, const struct tile_key *key, unsigned *hint)
 {
     unsigned oldest = 0;
@@ -97,13 +99,15 @@ struct node_fetch {
 /** `seconds` is the age of the cell's previous figures, or 0 if it has none. */
 static void update_cell(struct tile *tile, uint32_t i, const struct mcomp_map_cell *cell, float seconds)
 {
-    tile->rate[i] = seconds > 0 && cell->writes >= tile->writes[i] ? (float)(cell->writes - tile->writes[i]) / seconds : 0;
+    tile->rate[i] =
+        seconds > 0 && cell->writes >= tile->writes[i] ? (float)(cell->writes - tile->writes[i]) / seconds : 0;
     tile->writes[i] = cell->writes;
     tile->last_write_s[i] = cell->last_write_s;
     tile->pages_changed[i] = cell->pages_changed;
 }
 
-static void update_tile(struct tile *tile, const struct mcomp_map_cell *cells, uint32_t count, uint32_t now_s, uint64_t now_ns)
+static void update_tile(struct tile *tile, const struct mcomp_map_cell *cells, uint32_t count, uint32_t now_s,
+                        uint64_t now_ns)
 {
     float seconds = tile->fetched_ns && !tile->is_denied ? (float)(now_ns - tile->fetched_ns) / 1e9f : 0;
     for (uint32_t i = 0; i < count; i++)
@@ -125,24 +129,28 @@ static enum mcomp_status fetch_tile_run(struct node_fetch *fetch, unsigned first
     struct mcomp_map_cell *cell = calloc(cells, sizeof *cell);
     uint32_t max = key->cell_bytes < MAP_REQUEST_BYTES_MAX ? (uint32_t)(MAP_REQUEST_BYTES_MAX / key->cell_bytes) : 1;
     enum mcomp_status code = cell ? MCOMP_OK : MCOMP_RESOURCE_EXHAUSTED;
-    for (uint32_t i = 0, n; code == MCOMP_OK && i < cells; i += n) { /* with large cells, one tile needs several requests */
+    /* with large cells, one tile needs several requests */
+    for (uint32_t i = 0, n; code == MCOMP_OK && i < cells; i += n) {
         n = cells - i < max ? cells - i : max;
-        uint64_t from = i * key->cell_bytes, part = n * key->cell_bytes < length - from ? n * key->cell_bytes : length - from;
+        uint64_t from = i * key->cell_bytes,
+                 part = n * key->cell_bytes < length - from ? n * key->cell_bytes : length - from;
         uint64_t start_ns = clock_mono_ns();
-        code = mcomp_map(tiles->grid, fetch->node * tiles->segment_bytes + at + from, part, key->cell_bytes, key->since_round, cell + i, &now_s, TIMEOUT_MS,
-                         NULL);
+        code = mcomp_map(tiles->grid, fetch->node * tiles->segment_bytes + at + from, part, key->cell_bytes,
+                         key->since_round, cell + i, &now_s, TIMEOUT_MS, NULL);
         uint64_t duration_ns = clock_mono_ns() - start_ns;
         fetch->cost_ns += duration_ns < REQUEST_MAX_NS ? duration_ns : REQUEST_MAX_NS;
     }
     for (unsigned i = 0; code == MCOMP_OK && i < count; i++) {
         uint32_t from = i * TILE_CELLS;
-        update_tile(fetch->tile[first + i], cell + from, cells - from < TILE_CELLS ? cells - from : TILE_CELLS, now_s, clock_mono_ns());
+        update_tile(fetch->tile[first + i], cell + from, cells - from < TILE_CELLS ? cells - from : TILE_CELLS, now_s,
+                    clock_mono_ns());
     }
     free(cell);
     return code;
 }
 
-/** Refreshes adjacent tiles. If the user may not read all of them, refreshes the permitted ones. Returns false if the node does not respond. */
+/** Refreshes adjacent tiles. If the user may not read all of them, refreshes the permitted ones. Returns false if the
+ *  node does not respond. */
 static bool refresh_tile_run(struct node_fetch *fetch, unsigned first, unsigned count)
 {
     enum mcomp_status code = fetch_tile_run(fetch, first, count);
@@ -162,7 +170,8 @@ static bool is_refresh_due(const struct tile *tile, const struct tile_node *node
 {
     if (!tile || node->is_unreachable)
         return tile && now_ns >= node->next_poll_ns;
-    return !tile->fetched_ns || (now_ns >= tile->fetched_ns + (tile->is_denied ? DENIED_NS : FRESH_NS) && now_ns >= node->next_poll_ns);
+    return !tile->fetched_ns ||
+           (now_ns >= tile->fetched_ns + (tile->is_denied ? DENIED_NS : FRESH_NS) && now_ns >= node->next_poll_ns);
 }
 
 /** run_parallel() callback: refreshes the stale tiles of one node. */
@@ -178,8 +187,8 @@ static void *refresh_node(void *arg)
         if (!is_refresh_due(tile[0], node, start_ns))
             continue;
         const uint64_t max = MAP_REQUEST_BYTES_MAX / (tile[0]->key.cell_bytes * TILE_CELLS);
-        while (i + count < fetch->count && count < max && count < MCOMP_MAP_CELLS_MAX / TILE_CELLS && is_refresh_due(tile[count], node, start_ns) &&
-               tile[count]->key.number == tile[0]->key.number + count)
+        while (i + count < fetch->count && count < max && count < MCOMP_MAP_CELLS_MAX / TILE_CELLS &&
+               is_refresh_due(tile[count], node, start_ns) && tile[count]->key.number == tile[0]->key.number + count)
             count++;
         is_reachable = refresh_tile_run(fetch, i, count);
         has_fetched = true;
@@ -213,7 +222,8 @@ static void refresh_tiles(struct tile_cache *tiles, const struct tile_query *que
 
 /* ---- tiles that the user may read only in part ---- */
 
-/** Lists the regions, unless the list is recent. Keeps the old list on failure: the nodes check the rights to each cell anyway. */
+/** Lists the regions, unless the list is recent. Keeps the old list on failure: the nodes check the rights to each cell
+ *  anyway. */
 static void refresh_regions(struct tile_cache *tiles)
 {
     size_t count;
@@ -230,27 +240,32 @@ static void refresh_regions(struct tile_cache *tiles)
     tiles->listed_ns = clock_mono_ns();
 }
 
-/** Fetches the tile's cells that are entirely inside a region, and sets their flags in `is_fetched`. Adds the time that this takes to *cost_ns.
- *  Errors: those of mcomp_map(). */
-static enum mcomp_status fetch_region_cells(struct tile_cache *tiles, struct tile *tile, const struct mcomp_region_info *region, bool is_fetched[TILE_CELLS],
+/** Fetches the tile's cells that are entirely inside a region, and sets their flags in `is_fetched`. Adds the time that
+ *  this takes to *cost_ns. Errors: those of mcomp_map(). */
+static enum mcomp_status fetch_region_cells(struct tile_cache *tiles, struct tile *tile,
+                                            const struct mcomp_region_info *region, bool is_fetched[TILE_CELLS],
                                             uint64_t *cost_ns)
 {
-    const uint64_t size = tile->key.cell_bytes, node_at = tile->key.node * tiles->segment_bytes, tile_at = node_at + tile->key.number * TILE_CELLS * size;
+    const uint64_t size = tile->key.cell_bytes, node_at = tile->key.node * tiles->segment_bytes,
+                   tile_at = node_at + tile->key.number * TILE_CELLS * size;
     const uint64_t max = size < MAP_REQUEST_BYTES_MAX ? MAP_REQUEST_BYTES_MAX / size : 1;
     uint64_t end = (region->address + region->bytes + TILES_PAGE_BYTES - 1) / TILES_PAGE_BYTES * TILES_PAGE_BYTES;
     end = end < node_at + tiles->segment_bytes ? end : node_at + tiles->segment_bytes;
-    uint64_t first = region->address > tile_at ? (region->address - tile_at + size - 1) / size : 0, limit = end > tile_at ? (end - tile_at) / size : 0;
+    uint64_t first = region->address > tile_at ? (region->address - tile_at + size - 1) / size : 0,
+             limit = end > tile_at ? (end - tile_at) / size : 0;
     limit = limit < TILE_CELLS ? limit : TILE_CELLS;
     struct mcomp_map_cell cells[TILE_CELLS];
     enum mcomp_status code = MCOMP_OK;
     for (uint64_t count; code == MCOMP_OK && first < limit; first += count) {
         uint64_t start_ns = clock_mono_ns();
         count = limit - first < max ? limit - first : max;
-        code = mcomp_map(tiles->grid, tile_at + first * size, count * size, size, tile->key.since_round, cells, &tile->now_s, TIMEOUT_MS, NULL);
+        code = mcomp_map(tiles->grid, tile_at + first * size, count * size, size, tile->key.since_round, cells,
+                         &tile->now_s, TIMEOUT_MS, NULL);
         uint64_t duration_ns = clock_mono_ns() - start_ns;
         *cost_ns += duration_ns < REQUEST_MAX_NS ? duration_ns : REQUEST_MAX_NS;
         for (uint32_t i = (uint32_t)first; code == MCOMP_OK && i < first + count; i++) {
-            update_cell(tile, i, &cells[i - first], tile->partial_ns && tile->is_readable[i] ? (float)(start_ns - tile->partial_ns) / 1e9f : 0);
+            update_cell(tile, i, &cells[i - first],
+                        tile->partial_ns && tile->is_readable[i] ? (float)(start_ns - tile->partial_ns) / 1e9f : 0);
             is_fetched[i] = true;
         }
     }
@@ -278,7 +293,8 @@ static void refresh_partial_tiles(struct tile_cache *tiles, struct tile **tile, 
         tile[i]->partial_ns = clock_mono_ns();
     }
     if (is_due)
-        tiles->next_partial_ns = clock_mono_ns() + (COST_FACTOR * cost_ns > FRESH_NS ? COST_FACTOR * cost_ns : FRESH_NS);
+        tiles->next_partial_ns =
+            clock_mono_ns() + (COST_FACTOR * cost_ns > FRESH_NS ? COST_FACTOR * cost_ns : FRESH_NS);
 }
 
 /* ---- colours ---- */
@@ -307,7 +323,8 @@ static uint8_t shade_cell(const struct tile *tile, unsigned cell, const struct t
     return last_s == 0 || last_s < query->since_s ? TILE_NEVER : fraction_to_shade(1 - log(age_s) / log(AGE_MAX_S));
 }
 
-static void shade_tile(const struct tile_cache *tiles, const struct tile *tile, const struct tile_query *query, uint8_t *shades)
+static void shade_tile(const struct tile_cache *tiles, const struct tile *tile, const struct tile_query *query,
+                       uint8_t *shades)
 {
     if (!tile || !tile->fetched_ns || tiles->node[tile->key.node].is_unreachable) {
         memset(shades, TILE_UNKNOWN, TILE_CELLS);
@@ -315,7 +332,9 @@ static void shade_tile(const struct tile_cache *tiles, const struct tile *tile, 
     }
     uint64_t at = tile->key.number * TILE_CELLS * tile->key.cell_bytes;
     for (unsigned i = 0; i < TILE_CELLS; i++, at += tile->key.cell_bytes)
-        shades[i] = at >= tiles->segment_bytes ? TILE_OUTSIDE : tile->is_denied && !tile->is_readable[i] ? TILE_UNKNOWN : shade_cell(tile, i, query);
+        shades[i] = at >= tiles->segment_bytes                 ? TILE_OUTSIDE
+                    : tile->is_denied && !tile->is_readable[i] ? TILE_UNKNOWN
+                                                               : shade_cell(tile, i, query);
 }
 
 void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *query, uint8_t *shades)

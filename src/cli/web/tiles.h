@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The map's colours, computed from the nodes' write statistics and cached for all browser tabs.
  *
- *  A cell is one square of the map. A tile is 256 consecutive cells of the same size, so it spans two more hexadecimal digits of the address. Tiles are
- *  numbered from the start of their node. */
+ *  A cell is one square of the map. A tile is 256 consecutive cells of the same size, so it spans two more hexadecimal
+ *  digits of the address. Tiles are numbered from the start of their node. */
 #ifndef CLI_WEB_TILES_H
 #define CLI_WEB_TILES_H
 
@@ -45,7 +45,7 @@ struct tile_node {
 
 /** The tile cache. Owned by struct web. */
 struct tile_cache {
-    struct mcomp *grid;              /* borrowed */
+    struct mcomp *grid; /* borrowed */
     uint64_t segment_bytes;
     pthread_mutex_t lock;
     uint64_t lru_clock;              /* number of queries so far; the LRU clock */
@@ -54,8 +54,8 @@ struct tile_cache {
     /* For tiles that the user may read only in part: */
     struct mcomp_region_info *region; /* owned; the regions that the user may see */
     size_t regions;
-    uint64_t listed_ns;               /* when the regions were listed, or 0 */
-    uint64_t next_partial_ns;         /* earliest time to refresh such tiles again */
+    uint64_t listed_ns;       /* when the regions were listed, or 0 */
+    uint64_t next_partial_ns; /* earliest time to refresh such tiles again */
 };
 
 /** Initializes the tile cache. Returns false if out of memory. */
@@ -65,7 +65,8 @@ void tile_cache_close(struct tile_cache *tiles);
 /** Returns the shade of a cell that has `pages` changed pages. */
 uint8_t tile_shade_changed(uint64_t pages, uint64_t cell_bytes);
 
-/** Selects tiles and their colouring. `cell_bytes` is a multiple of the page size; `since_round` is the snapshot for TILE_BY_CHANGED. */
+/** Selects tiles and their colouring. `cell_bytes` is a multiple of the page size; `since_round` is the snapshot for
+ *  TILE_BY_CHANGED. */
 struct tile_query {
     enum tile_colouring colouring;
     uint64_t cell_bytes;
@@ -75,8 +76,8 @@ struct tile_query {
     unsigned runs;
 };
 
-/** Writes TILE_CELLS shades for each requested tile, in order. The query may have up to TILES_MAX tiles. A tile is refreshed at most about once a second,
- *  and less often if that would use more than 1 % of a node's time. */
+/** Writes TILE_CELLS shades for each requested tile, in order. The query may have up to TILES_MAX tiles. A tile is
+ *  refreshed at most about once a second, and less often if that would use more than 1 % of a node's time. */
 void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *query, uint8_t *shades);
 
 #endif

@@ -57,7 +57,8 @@ json_t *values_to_json_hex(const void *data, size_t bytes)
     return json;
 }
 
-enum mcomp_status values_open_dict(struct mcomp *grid, const char *name, struct mcomp_dict **dict, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status values_open_dict(struct mcomp *grid, const char *name, struct mcomp_dict **dict, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     struct mcomp_dict_options options = {.must_exist = 1};
     enum mcomp_status code = mcomp_dict_open(grid, name, &options, dict, timeout_ms, error);

@@ -11,7 +11,8 @@
 
 #define VALUES_PREVIEW_BYTES 300u /* bytes of a key or value shown in a list */
 
-/** Returns at most `limit` bytes as a JSON string, with an ellipsis if there are more. Bytes that are not UTF-8 become \xNN. */
+/** Returns at most `limit` bytes as a JSON string, with an ellipsis if there are more. Bytes that are not UTF-8 become
+ *  \xNN. */
 json_t *values_to_json_text(const void *data, size_t bytes, size_t limit);
 
 /** Returns a value of any type as a JSON string, shortened as by values_to_json_text(). */
@@ -21,6 +22,7 @@ json_t *values_format(const struct mcomp_value *value, size_t limit);
 json_t *values_to_json_hex(const void *data, size_t bytes);
 
 /** Opens an existing dictionary or cache. Errors: those of mcomp_dict_open(). */
-enum mcomp_status values_open_dict(struct mcomp *grid, const char *name, struct mcomp_dict **dict, uint32_t timeout_ms, struct mcomp_error *error);
+enum mcomp_status values_open_dict(struct mcomp *grid, const char *name, struct mcomp_dict **dict, uint32_t timeout_ms,
+                                   struct mcomp_error *error);
 
 #endif

@@ -29,7 +29,8 @@ static void drop_oldest(struct watcher *watcher)
 static void store_sample(struct watcher *watcher, const char *text, size_t bytes)
 {
     json_t *sample = json_loadb(text, bytes, 0, NULL);
-    bool is_sample = json_is_array(json_object_get(sample, "nodes")); /* the child also prints errors on standard output */
+    /* the child also prints errors on standard output */
+    bool is_sample = json_is_array(json_object_get(sample, "nodes"));
     if (is_sample && history_add_sample(watcher->history, sample))
         response_cache_invalidate(watcher->responses);
     json_decref(sample);
@@ -37,7 +38,8 @@ static void store_sample(struct watcher *watcher, const char *text, size_t bytes
     if (!line)
         return;
     pthread_mutex_lock(&watcher->lock);
-    while (watcher->first < watcher->next && (watcher->next - watcher->first == WATCHER_LINES || watcher->bytes + bytes > WATCHER_BYTES))
+    while (watcher->first < watcher->next &&
+           (watcher->next - watcher->first == WATCHER_LINES || watcher->bytes + bytes > WATCHER_BYTES))
         drop_oldest(watcher);
     watcher->line[watcher->next++ % WATCHER_LINES] = line;
     watcher->bytes += strlen(line);
@@ -64,7 +66,8 @@ static bool read_lines(struct watcher *watcher, FILE *out)
     char *line = NULL;
     size_t capacity = 0;
     ssize_t n = 0;
-    while (n >= 0 && !fds[1].revents) { /* the child flushes one line per interval, so none is left in the stdio buffer */
+    /* the child flushes one line per interval, so none is left in the stdio buffer */
+    while (n >= 0 && !fds[1].revents) {
         if (poll(fds, 2, -1) <= 0 || fds[1].revents || !fds[0].revents)
             continue;
         n = getline(&line, &capacity, out);
@@ -119,11 +122,12 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
         return NULL;
     pthread_mutex_lock(&watcher->lock);
     bool is_in_time = true;
-    while (is_in_time && (from >= watcher->next || watcher->first == watcher->next) && !watcher->is_stopping && !watcher->problem[0])
+    while (is_in_time && (from >= watcher->next || watcher->first == watcher->next) && !watcher->is_stopping &&
+           !watcher->problem[0])
         is_in_time = clock_cond_wait(&watcher->updated, &watcher->lock, until_ns);
     json_t *problem = json_string(watcher->problem);
-    fprintf(out, "{\"next\":%" PRIu64 ",\"now_ms\":%" PRIu64 ",\"age_ms\":%" PRIu64 ",\"problem\":", watcher->next, clock_utc_ns() / 1000000,
-            (clock_mono_ns() - watcher->newest_ns) / 1000000);
+    fprintf(out, "{\"next\":%" PRIu64 ",\"now_ms\":%" PRIu64 ",\"age_ms\":%" PRIu64 ",\"problem\":", watcher->next,
+            clock_utc_ns() / 1000000, (clock_mono_ns() - watcher->newest_ns) / 1000000);
     if (problem)
         json_dumpf(problem, out, JSON_ENCODE_ANY);
     else
@@ -144,10 +148,11 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status watcher_open(struct watcher *watcher, const struct command_line *command_line, struct history *history, struct response_cache *responses,
-                               struct err *err)
+enum mcomp_status watcher_open(struct watcher *watcher, const struct command_line *command_line,
+                               struct history *history, struct response_cache *responses, struct err *err)
 {
-    *watcher = (struct watcher){.command_line = command_line, .history = history, .responses = responses, .first = 1, .next = 1};
+    *watcher = (struct watcher){
+        .command_line = command_line, .history = history, .responses = responses, .first = 1, .next = 1};
     if (pipe2(watcher->stop, O_CLOEXEC) != 0)
         return err_sys(err, errno, "cannot create a pipe");
     pthread_mutex_init(&watcher->lock, NULL);

@@ -33,7 +33,7 @@
 #define IDLE_S 120u
 #define TOKEN_BYTES (WEB_TOKEN_TEXT_BYTES / 2)
 #define TOKEN_HEADER "X-Mcomp-Token"
-#define WATCH_MS 15000u /* long-poll timeout of /api/seconds */
+#define WATCH_MS 15000u  /* long-poll timeout of /api/seconds */
 #define REFRESH_MS 1000u /* the page must also load while all nodes are down */
 #define ROWS_FRESH_MS 1000u
 #define JOURNAL_FRESH_MS 5000u
@@ -41,8 +41,8 @@
 #define FILES "/files/" /* URL prefix of downloads, followed by a ticket */
 
 /* Content Security Policy: the page may load only its own files, and may not be framed. */
-#define POLICY                                                                                                                                       \
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; "          \
+#define POLICY                                                                                                                                 \
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; " \
     "frame-ancestors 'none'; require-trusted-types-for 'script'"
 
 struct web {
@@ -79,9 +79,11 @@ static void add_warning(struct MHD_Response *http_response, const char *warning)
     json_decref(json);
 }
 
-static enum MHD_Result send_response(struct MHD_Connection *connection, const struct web_response *response, const char *type, enum MHD_ResponseMemoryMode mode)
+static enum MHD_Result send_response(struct MHD_Connection *connection, const struct web_response *response,
+                                     const char *type, enum MHD_ResponseMemoryMode mode)
 {
-    struct MHD_Response *http_response = response->text ? MHD_create_response_from_buffer(response->bytes, response->text, mode) : NULL;
+    struct MHD_Response *http_response =
+        response->text ? MHD_create_response_from_buffer(response->bytes, response->text, mode) : NULL;
     if (!http_response) {
         if (mode == MHD_RESPMEM_MUST_FREE)
             free(response->text);
@@ -117,7 +119,9 @@ static enum MHD_Result send_error(struct MHD_Connection *connection, unsigned co
 /** Sends `err` with status 400 if the request was invalid, and 503 otherwise. */
 static enum MHD_Result send_failure(struct MHD_Connection *connection, const struct err *err)
 {
-    return send_error(connection, err->code == MCOMP_INVALID_ARGUMENT ? MHD_HTTP_BAD_REQUEST : MHD_HTTP_SERVICE_UNAVAILABLE, err->text);
+    return send_error(connection,
+                      err->code == MCOMP_INVALID_ARGUMENT ? MHD_HTTP_BAD_REQUEST : MHD_HTTP_SERVICE_UNAVAILABLE,
+                      err->text);
 }
 
 /* ---- access control ---- */
@@ -140,8 +144,10 @@ static bool is_valid_token(const struct web *web, const char *token)
 
 static bool is_same_origin(const struct web *web, struct MHD_Connection *connection)
 {
-    const struct origin_headers headers = {.fetch_site = get_header(connection, "Sec-Fetch-Site"), .origin = get_header(connection, MHD_HTTP_HEADER_ORIGIN),
-                                           .host = get_header(connection, MHD_HTTP_HEADER_HOST), .forwarded_host = get_header(connection, "X-Forwarded-Host"),
+    const struct origin_headers headers = {.fetch_site = get_header(connection, "Sec-Fetch-Site"),
+                                           .origin = get_header(connection, MHD_HTTP_HEADER_ORIGIN),
+                                           .host = get_header(connection, MHD_HTTP_HEADER_HOST),
+                                           .forwarded_host = get_header(connection, "X-Forwarded-Host"),
                                            .page_host = get_header(connection, "X-Mcomp-Host")};
     return access_is_same_origin(&web->url, &headers);
 }
@@ -160,7 +166,9 @@ static const char *get_parameter(struct MHD_Connection *connection, const char *
 {
     const char *text = NULL;
     size_t bytes = 0;
-    if (MHD_lookup_connection_value_n(connection, MHD_GET_ARGUMENT_KIND, name, strlen(name), &text, &bytes) != MHD_YES || !text || strlen(text) != bytes)
+    if (MHD_lookup_connection_value_n(connection, MHD_GET_ARGUMENT_KIND, name, strlen(name), &text, &bytes) !=
+            MHD_YES ||
+        !text || strlen(text) != bytes)
         return NULL;
     return text;
 }
@@ -169,9 +177,11 @@ static enum MHD_Result handle_grid_info(const struct web *web, struct MHD_Connec
 {
     char size[32];
     snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
-    (void)!mcomp_refresh_nodes(web->options.grid, REFRESH_MS, NULL); /* the page asks again if its samples have more nodes */
-    json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_total_nodes(web->options.grid), "segment_size",
-                             size, "write", web->options.write, "version", MCOMP_VERSION);
+    /* the page asks again if its samples have more nodes */
+    (void)!mcomp_refresh_nodes(web->options.grid, REFRESH_MS, NULL);
+    json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes",
+                             (int)mcomp_total_nodes(web->options.grid), "segment_size", size, "write",
+                             web->options.write, "version", MCOMP_VERSION);
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
@@ -179,13 +189,15 @@ static enum MHD_Result handle_sample_poll(struct web *web, struct MHD_Connection
 {
     const char *from = get_parameter(connection, "from");
     object_cache_evict_idle(&web->moments.cache, PAST_STATE_IDLE_NS);
-    struct web_response response = {.code = MHD_HTTP_OK, .text = watcher_poll(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
+    struct web_response response = {.code = MHD_HTTP_OK,
+                                    .text = watcher_poll(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
     response.bytes = response.text ? strlen(response.text) : 0;
     return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
 /** Opens the past state named by the parameter `at`. Sets *moment to NULL if the request is for the live grid. */
-static enum mcomp_status acquire_past_state(struct web *web, struct MHD_Connection *connection, struct past_state **moment, struct err *err)
+static enum mcomp_status acquire_past_state(struct web *web, struct MHD_Connection *connection,
+                                            struct past_state **moment, struct err *err)
 {
     const char *at = get_parameter(connection, "at");
     *moment = NULL;
@@ -213,7 +225,8 @@ static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *conne
         return send_failure(connection, &err);
     const char *const moment_args[] = {"--config", moment ? moment->config : NULL};
     if (restores)
-        value[0] = moment->path; /* restore the file that the page showed, even if the nodes have deleted the snapshot since */
+        /* restore the file that the page showed, even if the nodes have deleted the snapshot since */
+        value[0] = moment->path;
     else if (moment)
         context.grid_args = moment_args;
     struct web_response response = list_endpoint_run(&context, list, value);
@@ -234,16 +247,22 @@ static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *conne
     char key[RESPONSE_KEY_BYTES + 1]; /* one byte extra, so that a truncated key is too long to be cached */
     if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
-    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = get_parameter(connection, "kind"),
-                               .name = get_parameter(connection, "name"), .cursor = get_parameter(connection, "cursor"),
-                               .state = get_parameter(connection, "state"), .id = get_parameter(connection, "id"),
+    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid,
+                               .kind = get_parameter(connection, "kind"),
+                               .name = get_parameter(connection, "name"),
+                               .cursor = get_parameter(connection, "cursor"),
+                               .state = get_parameter(connection, "state"),
+                               .id = get_parameter(connection, "id"),
                                .prefix = get_parameter(connection, "prefix")};
-    const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state, query.prefix};
+    const char *const parts[] = {
+        "rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state, query.prefix};
     size_t used = 0;
     for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
-        used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");
-    struct web_response response = query.id ? rows_build_response(&query) : response_cache_get(&web->responses, key, ROWS_FRESH_MS, rows_build_response,
-                                                                                               &query);
+        used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1,
+                                 parts[i] ? parts[i] : "");
+    struct web_response response =
+        query.id ? rows_build_response(&query)
+                 : response_cache_get(&web->responses, key, ROWS_FRESH_MS, rows_build_response, &query);
     if (moment)
         past_state_release(&web->moments, moment);
     return send_json(connection, response);
@@ -284,24 +303,31 @@ static enum MHD_Result handle_history(struct web *web, struct MHD_Connection *co
     return send_json(connection, response_from_json(MHD_HTTP_OK, history_json(&web->history, (uint32_t)seconds)));
 }
 
-static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct web_response *response, struct err *err)
+static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct web_response *response,
+                                   struct err *err)
 {
     struct past_state *moment;
     enum mcomp_status code = acquire_past_state(web, connection, &moment, err);
     if (code != MCOMP_OK)
         return code;
-    code = memory_get_bytes(moment ? moment->grid : web->options.grid, get_parameter(connection, "pages"), response, err);
+    code =
+        memory_get_bytes(moment ? moment->grid : web->options.grid, get_parameter(connection, "pages"), response, err);
     if (moment)
         past_state_release(&web->moments, moment);
     return code;
 }
 
-static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connection, struct web_response *response, struct err *err)
+static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connection, struct web_response *response,
+                                 struct err *err)
 {
     const char *from = get_parameter(connection, "from"), *to = get_parameter(connection, "to");
-    struct map_params params = {.cell = get_parameter(connection, "cell"), .tiles = get_parameter(connection, "tiles"), .by = get_parameter(connection, "by"),
-                                   .since = get_parameter(connection, "since"), .after = get_parameter(connection, "after")};
-    enum mcomp_status code = from && to ? comparison_acquire(&web->comparisons, from, to, &params.changes, err) : MCOMP_OK;
+    struct map_params params = {.cell = get_parameter(connection, "cell"),
+                                .tiles = get_parameter(connection, "tiles"),
+                                .by = get_parameter(connection, "by"),
+                                .since = get_parameter(connection, "since"),
+                                .after = get_parameter(connection, "after")};
+    enum mcomp_status code =
+        from && to ? comparison_acquire(&web->comparisons, from, to, &params.changes, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = memory_get_map(&web->tiles, &params, response, err);
     if (params.changes)
@@ -313,8 +339,10 @@ static enum MHD_Result handle_memory(struct web *web, struct MHD_Connection *con
 {
     struct web_response response;
     struct err err;
-    enum mcomp_status code = is_map ? get_map(web, connection, &response, &err) : get_bytes(web, connection, &response, &err);
-    return code == MCOMP_OK ? send_response(connection, &response, "application/octet-stream", MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
+    enum mcomp_status code =
+        is_map ? get_map(web, connection, &response, &err) : get_bytes(web, connection, &response, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, "application/octet-stream", MHD_RESPMEM_MUST_FREE)
+                            : send_failure(connection, &err);
 }
 
 /** Implements query_parameter_fn. `arg` is the connection. */
@@ -327,8 +355,10 @@ static enum MHD_Result handle_comparison(struct web *web, struct MHD_Connection 
 {
     struct web_response response;
     struct err err;
-    enum mcomp_status code = handle_comparison_request(&web->comparisons, path, &(struct comparison_query){lookup_parameter, connection}, &response, &err);
-    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
+    enum mcomp_status code = handle_comparison_request(
+        &web->comparisons, path, &(struct comparison_query){lookup_parameter, connection}, &response, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE)
+                            : send_failure(connection, &err);
 }
 
 static enum MHD_Result handle_locks(struct web *web, struct MHD_Connection *connection)
@@ -347,7 +377,8 @@ static enum MHD_Result handle_written_pages(const struct web *web, struct MHD_Co
     if (!since || *end || round == 0 || round > UINT32_MAX)
         return send_error(connection, MHD_HTTP_BAD_REQUEST, "since: use the number of a snapshot");
     enum mcomp_status code = regions_count_written(web->options.grid, (uint32_t)round, &response, &err);
-    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE)
+                            : send_failure(connection, &err);
 }
 
 /* ---- downloads ---- */
@@ -368,17 +399,20 @@ static enum MHD_Result handle_download_ticket(struct web *web, struct MHD_Connec
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-/** Sends the snapshot file of a past state. The open descriptor keeps it readable even if the state is evicted from the cache. */
+/** Sends the snapshot file of a past state. The open descriptor keeps it readable even if the state is evicted from the
+ *  cache. */
 static enum MHD_Result send_file(struct MHD_Connection *connection, const struct past_state *moment)
 {
     char disposition[PAST_STATE_NAME_BYTES + 32];
     struct stat st;
     int fd = open(moment->path, O_RDONLY | O_CLOEXEC);
-    struct MHD_Response *http_response = fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
+    struct MHD_Response *http_response =
+        fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
     if (!http_response) {
         if (fd >= 0)
             close(fd);
-        return send_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "the file of this snapshot cannot be read: try again");
+        return send_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
+                          "the file of this snapshot cannot be read: try again");
     }
     snprintf(disposition, sizeof disposition, "attachment; filename=\"%s\"", moment->file);
     for (char *c = strchr(disposition, '"') + 1; c[0] && c[1]; c++)
@@ -399,7 +433,8 @@ static enum MHD_Result handle_download(struct web *web, struct MHD_Connection *c
     struct past_state *moment;
     struct err err;
     if (!download_ticket_redeem(&web->tickets, ticket, name))
-        return send_error(connection, MHD_HTTP_NOT_FOUND, "this address was good once, and for a minute: download the snapshot from the page again");
+        return send_error(connection, MHD_HTTP_NOT_FOUND,
+                          "this address was good once, and for a minute: download the snapshot from the page again");
     if (past_state_acquire(&web->moments, name, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     enum MHD_Result result = send_file(connection, moment);
@@ -407,11 +442,13 @@ static enum MHD_Result handle_download(struct web *web, struct MHD_Connection *c
     return result;
 }
 
-static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection *connection, const char *path, bool is_post)
+static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection *connection, const char *path,
+                                         bool is_post)
 {
     const struct list_endpoint *list = list_endpoint_find(path);
     if (list && list->modifies_grid && !web->options.write)
-        return send_error(connection, MHD_HTTP_FORBIDDEN, "this page is read-only: 'mcomp web --write' lets it change something");
+        return send_error(connection, MHD_HTTP_FORBIDDEN,
+                          "this page is read-only: 'mcomp web --write' lets it change something");
     if (is_post != (list && list->modifies_grid))
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
     if (list)
@@ -427,7 +464,8 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
     if (strcmp(path, "/api/moment") == 0)
         return handle_past_state_time(web, connection);
     if (strcmp(path, "/api/journal") == 0)
-        return send_json(connection, response_cache_get(&web->responses, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
+        return send_json(connection, response_cache_get(&web->responses, "journal", JOURNAL_FRESH_MS, get_journal_start,
+                                                        &web->options));
     if (strcmp(path, "/api/history") == 0)
         return handle_history(web, connection);
     if (strcmp(path, "/api/locks") == 0)
@@ -441,8 +479,9 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
     return send_error(connection, MHD_HTTP_NOT_FOUND, "there is no such list");
 }
 
-static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version UNUSED,
-                                      const char *upload UNUSED, size_t *upload_bytes, void **state)
+static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connection, const char *path,
+                                      const char *method, const char *version UNUSED, const char *upload UNUSED,
+                                      size_t *upload_bytes, void **state)
 {
     static int seen;
     struct web *web = arg;
@@ -455,10 +494,13 @@ static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connecti
         return MHD_YES;
     }
     path = strip_prefix(web, path);
-    bool is_post = strcmp(method, MHD_HTTP_METHOD_POST) == 0, is_get = strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
-    if (!web->is_wildcard && !access_allows_host(&web->url, web->options.listen.host, get_header(connection, MHD_HTTP_HEADER_HOST)))
-        return send_error(connection, MHD_HTTP_FORBIDDEN,
-                      "unknown host name: use the address that mcomp web has printed, or start it with --url and the address that the browser shows");
+    bool is_post = strcmp(method, MHD_HTTP_METHOD_POST) == 0,
+         is_get = strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
+    if (!web->is_wildcard &&
+        !access_allows_host(&web->url, web->options.listen.host, get_header(connection, MHD_HTTP_HEADER_HOST)))
+        return send_error(
+            connection, MHD_HTTP_FORBIDDEN,
+            "unknown host name: use the address that mcomp web has printed, or start it with --url and the address that the browser shows");
     if (!is_post && !is_get)
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
     if (is_get && strncmp(path, FILES, sizeof FILES - 1) == 0)
@@ -467,11 +509,13 @@ static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connecti
         const struct web_file *file = is_get ? web_file_find(path) : NULL;
         if (!file)
             return send_error(connection, MHD_HTTP_NOT_FOUND, "there is no such file");
-        const struct web_response response = {.code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
+        const struct web_response response = {
+            .code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
         return send_response(connection, &response, file->type, MHD_RESPMEM_PERSISTENT);
     }
     if (!is_valid_token(web, get_header(connection, TOKEN_HEADER)))
-        return send_error(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, including the token after #");
+        return send_error(connection, MHD_HTTP_UNAUTHORIZED,
+                          "open the address that mcomp web has printed, including the token after #");
     if (is_post && !is_same_origin(web, connection))
         return send_error(connection, MHD_HTTP_FORBIDDEN, "only the page itself may change something");
     return route_api_request(web, connection, path, is_post);
@@ -483,14 +527,16 @@ static bool is_loopback(const struct sockaddr *address)
 {
     if (address->sa_family == AF_INET)
         return ntohl(((const struct sockaddr_in *)(const void *)address)->sin_addr.s_addr) >> 24 == 127;
-    return address->sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
+    return address->sa_family == AF_INET6 &&
+           IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
 }
 
 static bool is_wildcard_address(const struct sockaddr *address)
 {
     if (address->sa_family == AF_INET)
         return ((const struct sockaddr_in *)(const void *)address)->sin_addr.s_addr == INADDR_ANY;
-    return address->sa_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
+    return address->sa_family == AF_INET6 &&
+           IN6_IS_ADDR_UNSPECIFIED(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
 }
 
 /** Creates the listening socket. Refuses a non-loopback address without TLS. */
@@ -508,11 +554,14 @@ static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err
     web->is_loopback = is_loopback(any);
     web->is_wildcard = is_wildcard_address(any);
     if (!web->is_loopback && !web->options.certificate)
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
-                       "'ssh -L %u:127.0.0.1:%u' from there", at->text, at->port, at->port);
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
+            "'ssh -L %u:127.0.0.1:%u' from there",
+            at->text, at->port, at->port);
     *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 && listen(*fd, LISTEN_BACKLOG) == 0)
+    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 &&
+        listen(*fd, LISTEN_BACKLOG) == 0)
         return MCOMP_OK;
     code = err_sys(err, errno, "cannot listen at %s", at->text);
     return code;
@@ -521,24 +570,29 @@ static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err
 static enum mcomp_status start_daemon(struct web *web, struct err *err)
 {
     const struct web_options *options = &web->options;
-    unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC | (options->certificate ? MHD_USE_TLS : 0u);
+    unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC |
+                     (options->certificate ? MHD_USE_TLS : 0u);
     const struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, (char *)(uintptr_t)options->certificate},
                                          {MHD_OPTION_HTTPS_MEM_KEY, 0, (char *)(uintptr_t)options->key},
-                                         {MHD_OPTION_END, 0, NULL}}, none[] = {{MHD_OPTION_END, 0, NULL}};
+                                         {MHD_OPTION_END, 0, NULL}},
+                                none[] = {{MHD_OPTION_END, 0, NULL}};
     errno = 0;
-    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle_request, web, MHD_OPTION_LISTEN_SOCKET, web->fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
-                                   MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S, MHD_OPTION_ARRAY, options->certificate ? tls : none, MHD_OPTION_END);
+    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle_request, web, MHD_OPTION_LISTEN_SOCKET, web->fd,
+                                   MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
+                                   MHD_OPTION_ARRAY, options->certificate ? tls : none, MHD_OPTION_END);
     if (web->daemon)
         return MCOMP_OK;
     if (options->certificate && !errno)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the certificate and its key cannot be used: both must be PEM files, and belong together");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the certificate and its key cannot be used: both must be PEM files, and belong together");
     return err_sys(err, errno ? errno : ENOMEM, "cannot start to serve pages");
 }
 
 void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES])
 {
     uint8_t random[TOKEN_BYTES];
-    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random); /* short requests cannot fail once the entropy pool is ready */
+    /* short requests cannot fail once the entropy pool is ready */
+    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
     for (size_t i = 0; i < TOKEN_BYTES; i++)
         snprintf(token + 2 * i, 3, "%02x", random[i]);
 }
@@ -551,8 +605,8 @@ static void format_address(struct web *web)
     if (options->url)
         snprintf(web->address, sizeof web->address, "%s%s/#token=%s", web->url.origin, web->url.path, web->token);
     else
-        snprintf(web->address, sizeof web->address, "%s://%s%s%s:%u/#token=%s", options->certificate ? "https" : "http", is_v6 ? "[" : "", host,
-                 is_v6 ? "]" : "", options->listen.port, web->token);
+        snprintf(web->address, sizeof web->address, "%s://%s%s%s:%u/#token=%s", options->certificate ? "https" : "http",
+                 is_v6 ? "[" : "", host, is_v6 ? "]" : "", options->listen.port, web->token);
 }
 
 /** Opens the socket and starts all components. After a failure, the caller cleans up with destroy_web(). */

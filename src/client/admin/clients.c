@@ -8,7 +8,7 @@
 #include "client/call.h"
 
 struct client_list {
-    struct mcomp_client *list; /* borrowed from the caller */
+    struct mcomp_client *list;     /* borrowed from the caller */
     struct client_origin *origins; /* borrowed from the caller; may be NULL */
     size_t capacity, count;
 };
@@ -46,19 +46,21 @@ static bool handle_client_list(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-enum mcomp_status clients_list(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, struct client_origin *origins, size_t capacity,
-                               size_t *count, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status clients_list(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list,
+                               struct client_origin *origins, size_t capacity, size_t *count, uint32_t timeout_ms,
+                               struct mcomp_error *error)
 {
     struct client_list output = {.list = list, .origins = origins, .capacity = capacity};
     Mcomp__V1__ClientsQuery request = MCOMP__V1__CLIENTS_QUERY__INIT;
     request.after = after;
-    enum mcomp_status status = call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_client_list, &output, timeout_ms, error);
+    enum mcomp_status status =
+        call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_client_list, &output, timeout_ms, error);
     *count = status == MCOMP_OK ? output.count : 0;
     return status;
 }
 
-enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity, size_t *count,
-                                     uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list,
+                                     size_t capacity, size_t *count, uint32_t timeout_ms, struct mcomp_error *error)
 {
     return clients_list(grid, node, after, list, NULL, capacity, count, timeout_ms, error);
 }
@@ -69,8 +71,8 @@ static bool handle_end_clients(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-enum mcomp_status mcomp_node_end_clients(struct mcomp *grid, uint32_t node, const char *user, const char *address, uint32_t *ended, uint32_t timeout_ms,
-                                         struct mcomp_error *error)
+enum mcomp_status mcomp_node_end_clients(struct mcomp *grid, uint32_t node, const char *user, const char *address,
+                                         uint32_t *ended, uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__EndClients request = MCOMP__V1__END_CLIENTS__INIT;
     if (user)

@@ -14,7 +14,9 @@ struct client_origin {
 };
 
 /** Like mcomp_node_clients(), and also fills the same number of `origins`, unless that is NULL. */
-MCOMP_MUST_CHECK enum mcomp_status clients_list(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, struct client_origin *origins,
-                                                size_t capacity, size_t *count, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_MUST_CHECK enum mcomp_status clients_list(struct mcomp *grid, uint32_t node, uint64_t after,
+                                                struct mcomp_client *list, struct client_origin *origins,
+                                                size_t capacity, size_t *count, uint32_t timeout_ms,
+                                                struct mcomp_error *error);
 
 #endif

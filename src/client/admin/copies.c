@@ -19,12 +19,16 @@ static bool handle_copy_status(const struct query *query, const Mcomp__V1__Respo
 {
     struct mcomp_copy_state *to = query->arg;
     const Mcomp__V1__StatusResult *from = response->node_status;
-    *to = (struct mcomp_copy_state){.role = convert_role(from->copy_role), .second = from->second_process, .copies = from->copies, .filled = from->copy_filled};
+    *to = (struct mcomp_copy_state){.role = convert_role(from->copy_role),
+                                    .second = from->second_process,
+                                    .copies = from->copies,
+                                    .filled = from->copy_filled};
     text_show(to->text, sizeof to->text, from->copy_text, strlen(from->copy_text));
     return true;
 }
 
-enum mcomp_status mcomp_node_copy(struct mcomp *grid, uint32_t node, struct mcomp_copy_state *state, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_node_copy(struct mcomp *grid, uint32_t node, struct mcomp_copy_state *state,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     return node_status_query(grid, node, handle_copy_status, state, timeout_ms, error);
 }
@@ -42,7 +46,8 @@ static bool handle_end_copies(const struct query *query, const Mcomp__V1__Respon
     return true;
 }
 
-enum mcomp_status mcomp_node_end_copies(struct mcomp *grid, uint32_t node, int *done, char waits[WAITS_BYTES], uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_node_end_copies(struct mcomp *grid, uint32_t node, int *done, char waits[WAITS_BYTES],
+                                        uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__EndCopies request = MCOMP__V1__END_COPIES__INIT;
     struct end_copies_output output = {done, waits};
@@ -61,8 +66,8 @@ static void select_process(struct mcomp *grid, bool second)
     grid->unix_sockets = false;
 }
 
-enum mcomp_status mcomp_open_processes(struct mcomp **grid, const char *config_path, int second, const struct mcomp_options *options,
-                                       struct mcomp_error *error)
+enum mcomp_status mcomp_open_processes(struct mcomp **grid, const char *config_path, int second,
+                                       const struct mcomp_options *options, struct mcomp_error *error)
 {
     struct mcomp_options effective = options ? *options : (struct mcomp_options){0};
     struct mcomp *handle;
@@ -73,7 +78,8 @@ enum mcomp_status mcomp_open_processes(struct mcomp **grid, const char *config_p
         return status;
     if (second && !handle->address_cache) {
         mcomp_close(handle);
-        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "nodes of this grid have one process each: none has a second_address");
+        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE,
+                         "nodes of this grid have one process each: none has a second_address");
     }
     select_process(handle, second != 0);
     *grid = handle;

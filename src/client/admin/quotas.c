@@ -39,10 +39,13 @@ static bool append_users(struct quota_report *report, const Mcomp__V1__QuotaResu
     for (size_t i = 0; i < result->n_users; i++) {
         const Mcomp__V1__UserQuota *from = result->users[i];
         struct user_quota *to = &users[report->count++];
-        *to = (struct user_quota){.quota_bytes = from->quota_bytes, .used_bytes = from->used_bytes, .max_names = from->max_names,
+        *to = (struct user_quota){.quota_bytes = from->quota_bytes,
+                                  .used_bytes = from->used_bytes,
+                                  .max_names = from->max_names,
                                   .used_names = from->used_names};
         text_show(to->user, sizeof to->user, from->user, strlen(from->user));
-        if (!parse_patterns(from->names, from->n_names, &to->names) || !parse_patterns(from->read_names, from->n_read_names, &to->read_names))
+        if (!parse_patterns(from->names, from->n_names, &to->names) ||
+            !parse_patterns(from->read_names, from->n_read_names, &to->read_names))
             return false;
     }
     return true;
@@ -68,14 +71,16 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
 {
     struct quota_pager *pager = query->arg;
     const Mcomp__V1__QuotaResult *result = response->quotas;
-    if (result->more && (result->n_users == 0 || strcmp(result->users[result->n_users - 1]->user, query->request.quotas->after) <= 0))
+    if (result->more &&
+        (result->n_users == 0 || strcmp(result->users[result->n_users - 1]->user, query->request.quotas->after) <= 0))
         return false; /* paging would never finish */
     pager->has_more = result->more;
     pager->is_out_of_memory = !append_users(pager->report, result) || !append_warnings(pager->report, result);
     return true;
 }
 
-enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struct quota_report *report, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struct quota_report *report,
+                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct quota_pager pager = {.report = report, .has_more = true};
     Mcomp__V1__QuotaQuery request = MCOMP__V1__QUOTA_QUERY__INIT;
@@ -84,7 +89,8 @@ enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struc
     enum mcomp_status status = MCOMP_OK;
     *report = (struct quota_report){0};
     if (!grid->security)
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "the grid has no users, because mcomp.cfg has no section security");
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                         "the grid has no users, because mcomp.cfg has no section security");
     if (user)
         request.user = (char *)(uintptr_t)user;
     request.after = after;
@@ -96,13 +102,15 @@ enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struc
             status = error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "out of memory");
     }
     if (status == MCOMP_UNIMPLEMENTED)
-        (void)error_set(error, status, 0, node, "the server of node %" PRIu32 " is too old for rights by name: upgrade all servers", node);
+        (void)error_set(error, status, 0, node,
+                        "the server of node %" PRIu32 " is too old for rights by name: upgrade all servers", node);
     if (status != MCOMP_OK)
         quota_report_free(report);
     return status;
 }
 
-enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report *report, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report *report, uint32_t timeout_ms,
+                                         struct mcomp_error *error)
 {
     struct identity self = {0};
     *report = (struct quota_report){0};

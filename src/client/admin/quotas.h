@@ -17,19 +17,22 @@ struct user_quota {
 struct quota_report {
     struct user_quota *users; /* owned; sorted by name */
     size_t count;
-    char **warnings;          /* owned; each describes a region that matches one user's names but is in another user's range */
+    char **warnings; /* owned; each describes a region that matches one user's names but is in another user's range */
     size_t warning_count;
 };
 
-/** Fetches the quota of `user`, or if that is NULL, of all users with patterns that the caller may see. Call quota_report_free() afterwards.
- *  Errors: NOT_FOUND if there is no such user; PERMISSION_DENIED; FAILED_PRECONDITION without TLS; UNIMPLEMENTED if the server is too old.
+/** Fetches the quota of `user`, or if that is NULL, of all users with patterns that the caller may see. Call
+ *  quota_report_free() afterwards.
+ *  Errors: NOT_FOUND if there is no such user; PERMISSION_DENIED; FAILED_PRECONDITION without TLS; UNIMPLEMENTED if the
+ *  server is too old.
  *  The report is then empty. */
-MUST_CHECK enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struct quota_report *report, uint32_t timeout_ms,
-                                                struct mcomp_error *error);
+MUST_CHECK enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struct quota_report *report,
+                                                uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Like quota_report_fetch(), for the user in the handle's certificate. The report is empty if the caller has no rights by name, which includes
- *  administrators, grids without TLS, and old servers. */
-MUST_CHECK enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report *report, uint32_t timeout_ms, struct mcomp_error *error);
+/** Like quota_report_fetch(), for the user in the handle's certificate. The report is empty if the caller has no rights
+ *  by name, which includes administrators, grids without TLS, and old servers. */
+MUST_CHECK enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report *report,
+                                                    uint32_t timeout_ms, struct mcomp_error *error);
 
 void quota_report_free(struct quota_report *report);
 

@@ -68,8 +68,8 @@ static bool handle_marks(const struct query *query, const Mcomp__V1__Response *r
     return true;
 }
 
-static enum mcomp_status send_recover(struct mcomp *grid, uint32_t node, Mcomp__V1__Recover *request, struct mcomp_recovery *recovery, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+static enum mcomp_status send_recover(struct mcomp *grid, uint32_t node, Mcomp__V1__Recover *request,
+                                      struct mcomp_recovery *recovery, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct query query = query_create(WIRE_OP_RECOVER, request, handle_recover_result, recovery);
     struct submission to = {.kind = WIRE_OP_RECOVER, .node = node, .query = &query};
@@ -77,16 +77,16 @@ static enum mcomp_status send_recover(struct mcomp *grid, uint32_t node, Mcomp__
     return call_sync(grid, &to, timeout_ms, NULL, error);
 }
 
-enum mcomp_status mcomp_node_recovery(struct mcomp *grid, uint32_t node, int look, struct mcomp_recovery *recovery, uint32_t timeout_ms,
-                                      struct mcomp_error *error)
+enum mcomp_status mcomp_node_recovery(struct mcomp *grid, uint32_t node, int look, struct mcomp_recovery *recovery,
+                                      uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
     request.look = look != 0;
     return send_recover(grid, node, &request, recovery, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mcomp_journal_mark *marks, size_t *count, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mcomp_journal_mark *marks, size_t *count,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
     struct mark_list list = {marks, *count, 0};
@@ -97,8 +97,9 @@ enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mco
     return status;
 }
 
-enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, uint64_t back_file, uint32_t back_round, struct mcomp_recovery *recovery,
-                                           uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, uint64_t back_file, uint32_t back_round,
+                                           struct mcomp_recovery *recovery, uint32_t timeout_ms,
+                                           struct mcomp_error *error)
 {
     Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
     request.look = true;
@@ -107,8 +108,8 @@ enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, ui
     return send_recover(grid, node, &request, recovery, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_node_recover(struct mcomp *grid, uint32_t node, enum mcomp_recover_choice choice, uint64_t saved_file, uint32_t timeout_ms,
-                                     struct mcomp_error *error)
+enum mcomp_status mcomp_node_recover(struct mcomp *grid, uint32_t node, enum mcomp_recover_choice choice,
+                                     uint64_t saved_file, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_recovery ignored;
     Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;

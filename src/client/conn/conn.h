@@ -27,7 +27,8 @@ static inline void conn_mark_dirty(struct conn *conn)
     conn->queue->dirty = conn;
 }
 
-/** conn_append() queues a piece at the back and marks the connection dirty. conn_prepend() queues it at the front, without marking. */
+/** conn_append() queues a piece at the back and marks the connection dirty. conn_prepend() queues it at the front,
+ *  without marking. */
 static inline void conn_append(struct conn *conn, struct piece *piece)
 {
     TAILQ_INSERT_TAIL(&conn->line, piece, line);
@@ -36,7 +37,8 @@ static inline void conn_append(struct conn *conn, struct piece *piece)
 }
 void conn_prepend(struct conn *conn, struct piece *piece);
 
-/** Queues a commit or abort request (DECIDE). If another one is queued, inserts it directly after that, so that both are sent in one request. */
+/** Queues a commit or abort request (DECIDE). If another one is queued, inserts it directly after that, so that both
+ *  are sent in one request. */
 void conn_append_decide(struct conn *conn, struct piece *piece);
 
 void conn_set_timer(struct conn *conn, uint64_t at_ns);
@@ -49,7 +51,8 @@ static inline void conn_schedule_probe(struct conn *conn, uint64_t at_ns)
         conn->queue->conn_timer_ns = at_ns;
 }
 
-/** Sets the epoll events for the socket (0 removes it). Does nothing for a pooled queue. Returns false and sets errno if out of memory. */
+/** Sets the epoll events for the socket (0 removes it). Does nothing for a pooled queue. Returns false and sets errno
+ *  if out of memory. */
 bool conn_watch(struct conn *conn, uint32_t events);
 
 /** Closes the socket and resets its state, leaving the queued and in-flight requests untouched. */
@@ -58,8 +61,11 @@ void conn_disconnect(struct conn *conn);
 /** Call once connected: rearms the check for an unresponsive peer, and closes the probe connection. */
 void conn_end_probe(struct conn *conn);
 
-/** Records in conn->fault that the node sent an invalid response. The format must be a string literal. Evaluates to false. */
-#define conn_set_fault(conn, ...) (err_set(&(conn)->fault, MCOMP_INTERNAL, "invalid response, so the connection was closed: " __VA_ARGS__) == MCOMP_OK)
+/** Records in conn->fault that the node sent an invalid response. The format must be a string literal. Evaluates to
+ *  false. */
+#define conn_set_fault(conn, ...)                                                                               \
+    (err_set(&(conn)->fault, MCOMP_INTERNAL, "invalid response, so the connection was closed: " __VA_ARGS__) == \
+     MCOMP_OK)
 
 /** Fills `reason` with the status and message of an error response. */
 void conn_response_error(const struct wire_response *response, struct err *reason);

@@ -24,14 +24,15 @@ void conn_advance_handshake(struct conn *conn);
 void conn_record_activity(const struct conn *conn);
 uint64_t conn_last_activity_ns(const struct conn *conn);
 
-/** Handles the response to Hello or Impersonate. May run user callbacks if the node rejects the client. Returns false if the caller must stop reading from
- *  the connection. */
+/** Handles the response to Hello or Impersonate. May run user callbacks if the node rejects the client. Returns false
+ *  if the caller must stop reading from the connection. */
 bool conn_handle_hello(struct conn *conn, const struct wire_response *response);
 
 /** Marks the connection ready for requests of up to conn->max_message bytes. */
 void conn_ready(struct conn *conn);
 
-/** Switches to the node's Unix socket, if it offered a reachable one. If that fails later, the client reconnects immediately and stays on TCP. */
+/** Switches to the node's Unix socket, if it offered a reachable one. If that fails later, the client reconnects
+ *  immediately and stays on TCP. */
 void conn_switch_to_unix(struct conn *conn);
 
 /** Replaces the connection's socket with that of `from`, which leads to the same node. Closes the old socket. */
@@ -72,8 +73,9 @@ enum hello_verdict hello_validate_impersonate(struct conn *conn, const struct wi
 
 /* ---- disconnecting ---- */
 
-/** Closes the connection, and requeues or fails its requests. Set `faulty` if the node sent an invalid response; nothing is resent then. If the
- *  connection was still being established, counts as a failed attempt. May run user callbacks. */
+/** Closes the connection, and requeues or fails its requests. Set `faulty` if the node sent an invalid response;
+ *  nothing is resent then. If the connection was still being established, counts as a failed attempt. May run user
+ *  callbacks. */
 void conn_lost(struct conn *conn, const struct err *reason, bool faulty);
 
 /** Fails every request queued for a node that permanently rejects this client. May run user callbacks. */
@@ -82,8 +84,8 @@ void conn_refused(struct conn *conn, const struct err *reason);
 /** Backs off because the node asked the client to retry later. */
 void conn_pause(struct conn *conn, const struct err *reason);
 
-/** Call when a backoff ends. If the node had reported UNAVAILABLE, its other process may be serving by now, so this closes the connection
- *  unless requests are in flight. */
+/** Call when a backoff ends. If the node had reported UNAVAILABLE, its other process may be serving by now, so this
+ *  closes the connection unless requests are in flight. */
 void conn_close_if_unavailable(struct conn *conn);
 
 #endif

@@ -11,7 +11,9 @@
 bool default_grid_applies(void);
 
 /** Like discover_config(), for DEFAULT_GRID_ADDRESS. Does not wait for a server to start.
- *  Errors: NOT_FOUND with ENOENT, as for a missing mcomp.cfg, if nothing listens there; otherwise those of discover_config(). */
-MUST_CHECK enum mcomp_status default_grid_discover(const struct mcomp_options *options, char **text, struct mcomp_error *error);
+ *  Errors: NOT_FOUND with ENOENT, as for a missing mcomp.cfg, if nothing listens there; otherwise those of
+ *  discover_config(). */
+MUST_CHECK enum mcomp_status default_grid_discover(const struct mcomp_options *options, char **text,
+                                                   struct mcomp_error *error);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One node's Hello response provides everything except the other nodes' addresses. Those come from its WRONG_NODE replies to reads of
- *  their memory. */
+/** One node's Hello response provides everything except the other nodes' addresses. Those come from its WRONG_NODE
+ *  replies to reads of their memory. */
 #include "client/conn/discover.h"
 
 #include <inttypes.h>
@@ -21,8 +21,8 @@ struct owner_probe {
 };
 
 struct discovery {
-    struct mcomp *grid;         /* owned */
-    struct mcomp_queue *queue;  /* owned */
+    struct mcomp *grid;        /* owned */
+    struct mcomp_queue *queue; /* owned */
     Mcomp__V1__StatusQuery status_query;
     struct query greeting;
     struct owner_probe *probes; /* owned; indexed by node */
@@ -48,23 +48,30 @@ static void parse_address(struct config_endpoint *endpoint, const char *text)
         endpoint->port = 0;
 }
 
-/** Handles the Hello response from address `number`. Only the first response is used. Errors: FAILED_PRECONDITION, INVALID_ARGUMENT. */
-static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number, const Mcomp__V1__HelloResult *result, struct err *err)
+/** Handles the Hello response from address `number`. Only the first response is used. Errors: FAILED_PRECONDITION,
+ *  INVALID_ARGUMENT. */
+static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number,
+                                      const Mcomp__V1__HelloResult *result, struct err *err)
 {
     const struct config *given = &discovery->grid->config;
     uint32_t count = result->node_count > result->nodes ? result->node_count : result->nodes;
     if (result->nodes != 0 && result->node_count != 0 && result->node >= count)
-        return err_set(err, MCOMP_UNAVAILABLE, "it is node %" PRIu32 ", which has not joined the grid yet", result->node);
-    if (result->nodes == 0 || count > GRID_NODES_MAX || result->node >= count || result->max_message < MESSAGE_BYTES_MIN ||
-        strlen(result->grid) > GRID_NAME_BYTES_MAX || strpbrk(result->grid, "\"\\\r\n"))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "it says that it is node %" PRIu32 " of %" PRIu32 ", and this client does not understand the rest",
+        return err_set(err, MCOMP_UNAVAILABLE, "it is node %" PRIu32 ", which has not joined the grid yet",
+                       result->node);
+    if (result->nodes == 0 || count > GRID_NODES_MAX || result->node >= count ||
+        result->max_message < MESSAGE_BYTES_MIN || strlen(result->grid) > GRID_NAME_BYTES_MAX ||
+        strpbrk(result->grid, "\"\\\r\n"))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "it says that it is node %" PRIu32 " of %" PRIu32
+                       ", and this client does not understand the rest",
                        result->node, result->nodes);
     if (discovery->nodes)
         return MCOMP_OK;
     bool all = given->nodes == count || (given->nodes == result->nodes && result->node == number);
     bool has_two_processes = result->second_address[0] != 0;
     if (all && result->node != number)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is node %" PRIu32 ": give the addresses of all nodes in their order, or that of one node",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it is node %" PRIu32 ": give the addresses of all nodes in their order, or that of one node",
                        result->node);
     memcpy(discovery->name, result->grid, strlen(result->grid) + 1);
     discovery->segment_size = result->segment_size;
@@ -72,7 +79,8 @@ static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t numb
     discovery->nodes = count;
     discovery->initial_nodes = result->nodes;
     discovery->first = number;
-    if (has_two_processes) { /* use the addresses that the node reports for its two processes, whichever of them the user gave */
+    /* use the addresses that the node reports for its two processes, whichever of them the user gave */
+    if (has_two_processes) {
         parse_address(&discovery->node[result->node], result->address);
         parse_address(&discovery->second[result->node], result->second_address);
         return MCOMP_OK;
@@ -92,11 +100,13 @@ static void record_owner(struct discovery *discovery, const Mcomp__V1__WrongNode
     parse_address(&discovery->second[owner->node], owner->second_address);
 }
 
-/** Handles a reply from address `number` that says that its process is not the primary. Replaces that address with that of the node's other process. */
+/** Handles a reply from address `number` that says that its process is not the primary. Replaces that address with that
+ *  of the node's other process. */
 static void switch_to_partner(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
 {
     struct config_endpoint *tried = &discovery->grid->config.node[number].address, other;
-    parse_address(&other, strcmp(tried->text, processes->second_address) == 0 ? processes->address : processes->second_address);
+    parse_address(&other,
+                  strcmp(tried->text, processes->second_address) == 0 ? processes->address : processes->second_address);
     if (other.port)
         *tried = other;
 }
@@ -116,7 +126,8 @@ static enum mcomp_status handle_response(const struct conn *conn, const struct w
 
 /* ---- sending queries ---- */
 
-/** Records the first failure. Removes the node number from the message, since at this stage it is only an index into the address list. */
+/** Records the first failure. Removes the node number from the message, since at this stage it is only an index into
+ *  the address list. */
 static void record_failure(struct discovery *discovery, const struct mcomp_error *failure)
 {
     char prefix[CONFIG_HOST_BYTES + 32];
@@ -131,11 +142,12 @@ static void record_failure(struct discovery *discovery, const struct mcomp_error
                   "and your certificate and key in MCOMP_CERT and MCOMP_KEY");
         return;
     }
-    const char *address = failure->node < discovery->grid->config.nodes ? discovery->grid->config.node[failure->node].address.text : "";
+    const char *address =
+        failure->node < discovery->grid->config.nodes ? discovery->grid->config.node[failure->node].address.text : "";
     size_t bytes = (size_t)snprintf(prefix, sizeof prefix, "node %" PRIu32 " (%s): ", failure->node, address);
     bool named = strncmp(failure->text, prefix, bytes) == 0;
-    error_set(discovery->error, failure->status, failure->sys_errno, MCOMP_NO_NODE, "%s%s%s", named ? address : "", named ? ": " : "",
-              named ? failure->text + bytes : failure->text);
+    error_set(discovery->error, failure->status, failure->sys_errno, MCOMP_NO_NODE, "%s%s%s", named ? address : "",
+              named ? ": " : "", named ? failure->text + bytes : failure->text);
 }
 
 static void on_contacted(void *arg, const struct mcomp_completion *completion)
@@ -151,7 +163,8 @@ static enum mcomp_status contact_first_node(struct discovery *discovery)
     discovery->greeting = query_create(WIRE_OP_STATUS, &discovery->status_query, NULL, NULL);
     for (uint32_t i = 0; i < discovery->grid->config.nodes; i++) {
         struct submission to = {.kind = WIRE_OP_STATUS, .node = i, .query = &discovery->greeting};
-        enum mcomp_status status = submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_contacted, discovery, discovery->error);
+        enum mcomp_status status =
+            submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_contacted, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
     }
@@ -169,7 +182,8 @@ static enum mcomp_status check_grid_name(const struct discovery *discovery, cons
     if (!expected || strcmp(expected, discovery->name) == 0)
         return MCOMP_OK;
     return error_set(discovery->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                     "the connection string names grid \"%s\", and the nodes belong to grid \"%s\"", expected, discovery->name);
+                     "the connection string names grid \"%s\", and the nodes belong to grid \"%s\"", expected,
+                     discovery->name);
 }
 
 static void on_probe_done(void *arg, const struct mcomp_completion *completion)
@@ -193,9 +207,11 @@ static enum mcomp_status discover_other_nodes(struct discovery *discovery)
         probe->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
         probe->read.address = i * discovery->segment_size;
         probe->read.length = 1;
-        probe->query = query_create(WIRE_OP_STATUS, &probe->read, NULL, NULL); /* submitted as a status query, so that a reply with data counts as invalid */
+        /* submitted as a status query, so that a reply with data counts as invalid */
+        probe->query = query_create(WIRE_OP_STATUS, &probe->read, NULL, NULL);
         probe->query.request.op_case = MCOMP__V1__REQUEST__OP_READ;
-        enum mcomp_status status = submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_probe_done, discovery, discovery->error);
+        enum mcomp_status status =
+            submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_probe_done, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
         discovery->pending++;
@@ -204,7 +220,8 @@ static enum mcomp_status discover_other_nodes(struct discovery *discovery)
         (void)mcomp_queue_run(discovery->queue, -1);
     for (uint32_t i = 0; i < discovery->nodes && discovery->status == MCOMP_OK; i++)
         if (!discovery->node[i].port)
-            return error_set(discovery->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "%s does not say where node %" PRIu32 " is",
+            return error_set(discovery->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                             "%s does not say where node %" PRIu32 " is",
                              discovery->grid->config.node[discovery->first].address.text, i);
     return discovery->status;
 }
@@ -219,7 +236,8 @@ static const char *find_ca_path(const struct url *url)
 }
 
 /** Determines the grid's name from the connection string, or else from the client's certificate. */
-static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NAME_BYTES_MAX + 1], struct mcomp_error *error)
+static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NAME_BYTES_MAX + 1],
+                                        struct mcomp_error *error)
 {
     const char *cert = url->cert ? url->cert : getenv("MCOMP_CERT");
     struct certificate_info info;
@@ -229,12 +247,14 @@ static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NA
         return MCOMP_OK;
     }
     if (!cert || !*cert)
-        return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "MCOMP_CA is set, but MCOMP_CERT is not: name the files of your certificate in "
+        return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE,
+                         "MCOMP_CA is set, but MCOMP_CERT is not: name the files of your certificate in "
                          "MCOMP_CERT and MCOMP_KEY");
     if (certificate_inspect(cert, find_ca_path(url), "", &info, &err) != MCOMP_OK)
         return error_from(error, MCOMP_NO_NODE, &err);
     if (info.identity.role == IDENTITY_NONE)
-        return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "%s is not a certificate for a grid: make one with 'mcomp cert user NAME'", cert);
+        return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE,
+                         "%s is not a certificate for a grid: make one with 'mcomp cert user NAME'", cert);
     memcpy(name, info.identity.grid, sizeof info.identity.grid);
     return MCOMP_OK;
 }
@@ -254,11 +274,14 @@ static enum mcomp_status write_address_config(FILE *out, const char *addresses, 
         at += bytes;
     }
     fprintf(out, "nodes = %" PRIu32 "\n", count);
-    return count ? MCOMP_OK : error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "no address of a node is given: write HOST:PORT");
+    return count ? MCOMP_OK
+                 : error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                             "no address of a node is given: write HOST:PORT");
 }
 
 /** Opens a temporary handle that treats each given address as one node. */
-static enum mcomp_status open_bootstrap_handle(struct discovery *discovery, const struct url *url, const struct mcomp_options *options)
+static enum mcomp_status open_bootstrap_handle(struct discovery *discovery, const struct url *url,
+                                               const struct mcomp_options *options)
 {
     char name[GRID_NAME_BYTES_MAX + 1] = "unknown", *text = NULL;
     size_t bytes;
@@ -276,7 +299,8 @@ static enum mcomp_status open_bootstrap_handle(struct discovery *discovery, cons
     if (fclose(out) != 0 && status == MCOMP_OK)
         status = error_memory(discovery->error);
     if (status == MCOMP_OK)
-        status = grid_open(&discovery->grid, &(struct grid_source){"the addresses", text, url}, &effective, discovery->error);
+        status = grid_open(&discovery->grid, &(struct grid_source){"the addresses", text, url}, &effective,
+                           discovery->error);
     free(text);
     if (status != MCOMP_OK)
         return status;
@@ -292,12 +316,15 @@ static enum mcomp_status write_config(const struct discovery *discovery, char **
     FILE *out = open_memstream(text, &bytes);
     if (!out)
         return error_memory(discovery->error);
-    fprintf(out, "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n%s", discovery->name,
-            discovery->segment_size, discovery->initial_nodes, discovery->max_message, discovery->grid->security ? "security { }\n" : "");
+    fprintf(out,
+            "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n%s",
+            discovery->name, discovery->segment_size, discovery->initial_nodes, discovery->max_message,
+            discovery->grid->security ? "security { }\n" : "");
     if (discovery->second[0].port)
         fputs("copies = 2\n", out);
     for (uint32_t i = 0; i < discovery->nodes; i++) {
-        fprintf(out, "%s %" PRIu32 " { address = \"%s\"", i < discovery->initial_nodes ? "node" : "added_node", i, discovery->node[i].text);
+        fprintf(out, "%s %" PRIu32 " { address = \"%s\"", i < discovery->initial_nodes ? "node" : "added_node", i,
+                discovery->node[i].text);
         if (discovery->second[i].port)
             fprintf(out, "  second_address = \"%s\"", discovery->second[i].text);
         fputs(" }\n", out);
@@ -308,7 +335,8 @@ static enum mcomp_status write_config(const struct discovery *discovery, char **
     return error_memory(discovery->error);
 }
 
-enum mcomp_status discover_config(const struct url *url, const struct mcomp_options *options, char **text, struct mcomp_error *error)
+enum mcomp_status discover_config(const struct url *url, const struct mcomp_options *options, char **text,
+                                  struct mcomp_error *error)
 {
     struct discovery *discovery = calloc(1, sizeof *discovery);
     if (!discovery)

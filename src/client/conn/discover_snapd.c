@@ -26,8 +26,9 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         return true;
     discovery->is_done = true;
     if (result->n_snapshot_addresses != config->nodes || result->n_second_snapshot_addresses != config->nodes) {
-        discovery->status = error_set(discovery->error, MCOMP_UNIMPLEMENTED, 0, MCOMP_NO_NODE,
-                                      "servers before version 0.4 do not report their snapshot processes: name the file mcomp.cfg with --config");
+        discovery->status = error_set(
+            discovery->error, MCOMP_UNIMPLEMENTED, 0, MCOMP_NO_NODE,
+            "servers before version 0.4 do not report their snapshot processes: name the file mcomp.cfg with --config");
         return true;
     }
     discovery->status = MCOMP_OK;
@@ -35,9 +36,11 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         parse_address(&config->node[i].snapshot_address, result->snapshot_addresses[i]);
         parse_address(&config->node[i].second_snapshot_address, result->second_snapshot_addresses[i]);
     }
-    for (uint32_t i = config->nodes; i < config_listed_nodes(config) && i - config->nodes < result->n_added_nodes; i++) {
+    for (uint32_t i = config->nodes; i < config_listed_nodes(config) && i - config->nodes < result->n_added_nodes;
+         i++) {
         parse_address(&config->node[i].snapshot_address, result->added_nodes[i - config->nodes]->snapshot_address);
-        parse_address(&config->node[i].second_snapshot_address, result->added_nodes[i - config->nodes]->second_snapshot_address);
+        parse_address(&config->node[i].second_snapshot_address,
+                      result->added_nodes[i - config->nodes]->second_snapshot_address);
     }
     return true;
 }
@@ -47,7 +50,8 @@ static void on_completed(void *arg, const struct mcomp_completion *completion)
     struct snapd_discovery *discovery = arg;
     if (discovery->is_done || discovery->status != MCOMP_OK || completion->status == MCOMP_OK)
         return;
-    discovery->status = error_set(discovery->error, completion->status, completion->error->sys_errno, completion->error->node, "%s", completion->error->text);
+    discovery->status = error_set(discovery->error, completion->status, completion->error->sys_errno,
+                                  completion->error->node, "%s", completion->error->text);
 }
 
 enum mcomp_status discover_snapd_addresses(struct mcomp *grid, struct config *config, struct mcomp_error *error)
@@ -61,8 +65,8 @@ enum mcomp_status discover_snapd_addresses(struct mcomp *grid, struct config *co
     if (status != MCOMP_OK)
         return status;
     for (uint32_t i = 0; status == MCOMP_OK && i < config->nodes; i++)
-        status = submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = i, .query = &query}, MCOMP_TIMEOUT_DEFAULT, on_completed,
-                              &discovery, error);
+        status = submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = i, .query = &query},
+                              MCOMP_TIMEOUT_DEFAULT, on_completed, &discovery, error);
     while (status == MCOMP_OK && !discovery.is_done && mcomp_queue_pending(queue) > 0)
         (void)mcomp_queue_run(queue, -1);
     discovery.is_done = true; /* the cancellations that follow are not failures */

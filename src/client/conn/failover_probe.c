@@ -56,8 +56,9 @@ static bool needs_probe(const struct conn *conn)
     return is_connecting(conn) || (conn->state == CONN_READY && conn->under_way > 0 && is_ping_unanswered(conn));
 }
 
-/** Returns true if a connection is slow to set up only because one side is busy, so that probes would just add TLS handshakes to its work. Either its
- *  process has recently advanced a handshake of this handle, or the next step is the client's. */
+/** Returns true if a connection is slow to set up only because one side is busy, so that probes would just add TLS
+ *  handshakes to its work. Either its process has recently advanced a handshake of this handle, or the next step is the
+ *  client's. */
 static bool is_setup_advancing(const struct conn *conn)
 {
     uint64_t active_ns = conn_last_activity_ns(conn);

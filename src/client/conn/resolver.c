@@ -10,7 +10,8 @@
 #include "base/text.h"
 
 #define REFRESH_AFTER_NS 100000000u /* a name is looked up at most this often */
-#define STALE_AFTER_NS 2000000000u  /* longer than a connection's longest backoff, so that its next attempt finds the refreshed addresses fresh */
+/* longer than a connection's longest backoff, so that its next attempt finds the refreshed addresses fresh */
+#define STALE_AFTER_NS 2000000000u
 
 struct address_list {
     struct sockaddr_storage address[RESOLVER_ADDRESSES_MAX];
@@ -36,7 +37,8 @@ static void *look_up(void *arg)
     struct host *host = arg;
     struct address_list found;
     struct err err;
-    enum mcomp_status status = config_resolve(&host->endpoint, false, found.address, found.bytes, RESOLVER_ADDRESSES_MAX, &found.count, &err);
+    enum mcomp_status status =
+        config_resolve(&host->endpoint, false, found.address, found.bytes, RESOLVER_ADDRESSES_MAX, &found.count, &err);
     uint64_t now_ns = clock_mono_ns();
     LOCK_GUARD(&lock);
     if (status == MCOMP_OK) {
@@ -71,7 +73,8 @@ static struct host *find_host_locked(const struct config_endpoint *endpoint)
     if (host || !(host = calloc(1, sizeof *host)))
         return host;
     host->endpoint = *endpoint;
-    err_set(&host->error, MCOMP_UNAVAILABLE, "cannot resolve %s: the name service has not answered yet", text_quote(endpoint->host, quoted));
+    err_set(&host->error, MCOMP_UNAVAILABLE, "cannot resolve %s: the name service has not answered yet",
+            text_quote(endpoint->host, quoted));
     host->next = hosts;
     hosts = host;
     return host;
@@ -84,8 +87,8 @@ static bool is_literal(const char *host)
     return host[0] == '/' || inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
 }
 
-enum mcomp_status resolver_find(const struct config_endpoint *endpoint, struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
-                                bool *is_stale, struct err *err)
+enum mcomp_status resolver_find(const struct config_endpoint *endpoint, struct sockaddr_storage *out,
+                                socklen_t *out_len, size_t max, size_t *count, bool *is_stale, struct err *err)
 {
     if (is_literal(endpoint->host))
         return config_resolve(endpoint, false, out, out_len, max, count, err);

@@ -18,8 +18,8 @@ struct address_list {
 struct node_addresses {
     pthread_mutex_t lock; /* guards the fields below; never held while blocking */
     struct address_list process[2];
-    bool known;           /* the cached addresses are valid */
-    enum process serving; /* the process last known to serve the node */
+    bool known;            /* the cached addresses are valid */
+    enum process serving;  /* the process last known to serve the node */
     uint64_t active_ns[2]; /* when each process last advanced a TLS handshake; monotonic */
 };
 
@@ -60,17 +60,20 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
 }
 
 /** Like config_resolve(). Sets *is_stale if the addresses may be out of date. */
-static enum mcomp_status resolve(const struct mcomp *grid, const struct config_endpoint *endpoint, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                 size_t *count, bool *is_stale, struct err *err)
+static enum mcomp_status resolve(const struct mcomp *grid, const struct config_endpoint *endpoint,
+                                 struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                 bool *is_stale, struct err *err)
 {
     if (grid->impersonation)
         return resolver_find(endpoint, out, out_len, max, count, is_stale, err);
     return config_resolve(endpoint, false, out, out_len, max, count, err);
 }
 
-/** Resolves the names of both processes. Called without the lock, since DNS may be slow and other threads must keep using the cache.
+/** Resolves the names of both processes. Called without the lock, since DNS may be slow and other threads must keep
+ *  using the cache.
  *  Errors: that of the last failed name, if neither resolves. */
-static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t node, struct address_list found[2], bool *is_stale, struct err *err)
+static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t node, struct address_list found[2],
+                                           bool *is_stale, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++) {
@@ -78,7 +81,8 @@ static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t no
         found[process].count = 0;
         if (endpoint->port == 0)
             continue;
-        enum mcomp_status one = resolve(grid, endpoint, found[process].address, found[process].bytes, CACHED_MAX, &found[process].count, is_stale, err);
+        enum mcomp_status one = resolve(grid, endpoint, found[process].address, found[process].bytes, CACHED_MAX,
+                                        &found[process].count, is_stale, err);
         if (one != MCOMP_OK) {
             found[process].count = 0;
             status = one;
@@ -103,13 +107,15 @@ static void append_addresses(struct route *route, const struct address_list *lis
     route->count += list->count;
 }
 
-static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err)
+static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t node, int only, struct route *route,
+                                           struct err *err)
 {
     struct node_addresses *entry = &grid->address_cache->entry[node];
     struct address_list found[2];
     enum mcomp_status status = MCOMP_OK;
     pthread_mutex_lock(&entry->lock);
-    /* A failover probe must not wait for DNS. A per-user client never does, and may have got only one process's addresses so far. */
+    /* A failover probe must not wait for DNS. A per-user client never does, and may have got only one process's
+     * addresses so far. */
     route->cached = !grid->impersonation && (entry->known || (only >= 0 && entry->process[only].count > 0));
     if (!route->cached) {
         pthread_mutex_unlock(&entry->lock);
@@ -125,7 +131,9 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     pthread_mutex_unlock(&entry->lock);
     if (route->count > 0)
         return MCOMP_OK;
-    return status != MCOMP_OK ? status : err_set(err, MCOMP_UNAVAILABLE, "no address of %s is known", route_address_text(grid, node, route->first));
+    return status != MCOMP_OK ? status
+                              : err_set(err, MCOMP_UNAVAILABLE, "no address of %s is known",
+                                        route_address_text(grid, node, route->first));
 }
 
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err)
@@ -135,7 +143,8 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
         return find_cached_route(grid, node, only, route, err);
     route->cached = false;
     const struct config_endpoint *endpoint = process_endpoint(grid, node, PROCESS_HOME);
-    enum mcomp_status status = resolve(grid, endpoint, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, &route->cached, err);
+    enum mcomp_status status =
+        resolve(grid, endpoint, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, &route->cached, err);
     route->count = status == MCOMP_OK ? route->count : 0;
     route->first = PROCESS_HOME;
     route->split = route->count;
@@ -173,7 +182,7 @@ void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered
         return;
     struct node_addresses *entry = &grid->address_cache->entry[node];
     LOCK_GUARD(&entry->lock);
-    bool complete =
-        entry->process[PROCESS_HOME].count > 0 && (entry->process[PROCESS_SECOND].count > 0 || process_endpoint(grid, node, PROCESS_SECOND)->port == 0);
+    bool complete = entry->process[PROCESS_HOME].count > 0 && (entry->process[PROCESS_SECOND].count > 0 ||
+                                                               process_endpoint(grid, node, PROCESS_SECOND)->port == 0);
     entry->known = entry->known && answered && complete;
 }

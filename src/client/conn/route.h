@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Resolves a node to the list of addresses that the client tries in turn.
  *
- *  With two copies, a node has two server processes, and either may be serving it. Both names are resolved on first use and cached in the
- *  handle, so that a DNS outage cannot block a failover. They are resolved again when none of the addresses answers. */
+ *  With two copies, a node has two server processes, and either may be serving it. Both names are resolved on first use
+ *  and cached in the handle, so that a DNS outage cannot block a failover. They are resolved again when none of the
+ *  addresses answers. */
 #ifndef CLIENT_CONN_ROUTE_H
 #define CLIENT_CONN_ROUTE_H
 
@@ -22,18 +23,19 @@ struct route {
     struct sockaddr_storage address[ROUTE_ADDRESSES_MAX];
     socklen_t bytes[ROUTE_ADDRESSES_MAX];
     size_t count, at;
-    size_t split;       /* addresses before this index belong to `first`, the rest to the other process */
+    size_t split; /* addresses before this index belong to `first`, the rest to the other process */
     enum process first;
-    bool cached;        /* the addresses came from the cache, and may be stale */
+    bool cached; /* the addresses came from the cache, and may be stale */
 };
 
 /** Returns the process that the current address belongs to. */
 static inline enum process route_process(const struct route *route)
 {
-    return route->at < route->split ? route->first : (enum process)!route->first;
+    return route->at < route->split ? route->first : (enum process) !route->first;
 }
 
-/** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one process, or is -1.
+/** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one
+ *  process, or is -1.
  *  May block on name resolution, unless the handle is a per-user client (resolver.h). Thread-safe.
  *  Errors: those of config_resolve(); the list is then empty. */
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
@@ -50,8 +52,8 @@ void route_record_activity(const struct mcomp *grid, uint32_t node, enum process
 /** Returns the time of the last route_record_activity(), or 0. The grid must have two copies. */
 uint64_t route_last_activity_ns(const struct mcomp *grid, uint32_t node, enum process process);
 
-/** Reports that every address failed, or led to the wrong node. Invalidates the cache unless `answered`, which means that a process replied
- *  that it is not serving the node. */
+/** Reports that every address failed, or led to the wrong node. Invalidates the cache unless `answered`, which means
+ *  that a process replied that it is not serving the node. */
 void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered);
 
 /** Creates the handle's address cache, which is needed only with two copies. Returns NULL if out of memory. */

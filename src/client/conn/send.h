@@ -10,7 +10,8 @@ void conn_send(struct conn *conn);
 /** Copies the piece's unsent data, so that the caller of the operation may reuse its buffer. */
 void conn_copy_unsent(struct conn *conn, const struct piece *piece);
 
-/** Sends a short final request, best effort and without waiting for a response. The connection must be closed afterwards. */
+/** Sends a short final request, best effort and without waiting for a response. The connection must be closed
+ *  afterwards. */
 void conn_send_last(struct conn *conn, Mcomp__V1__Request *request);
 
 /** Returns true if the socket has accepted only part of a frame. */

@@ -12,10 +12,12 @@
 static bool set_options(int fd, int family)
 {
     const int on = 1;
-    return family == AF_UNIX || (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && enable_tcp_keepalive(fd, KEEPALIVE_S));
+    return family == AF_UNIX ||
+           (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && enable_tcp_keepalive(fd, KEEPALIVE_S));
 }
 
-enum socket_progress socket_connect(struct channel *to, const struct sockaddr *address, socklen_t address_bytes, const char **step)
+enum socket_progress socket_connect(struct channel *to, const struct sockaddr *address, socklen_t address_bytes,
+                                    const char **step)
 {
     *step = "socket";
     *to = channel_plain(socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
@@ -35,7 +37,8 @@ bool socket_connect_unix(struct channel *to, uint64_t number)
     struct sockaddr_un address;
     socklen_t bytes = unix_socket_address(&address, number);
     *to = channel_plain(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-    if (to->fd >= 0 && connect(to->fd, (const struct sockaddr *)&address, bytes) == 0) { /* a Unix socket never returns EINPROGRESS */
+    /* a Unix socket never returns EINPROGRESS */
+    if (to->fd >= 0 && connect(to->fd, (const struct sockaddr *)&address, bytes) == 0) {
         unix_enlarge_send_buffer(to->fd);
         return true;
     }
@@ -65,7 +68,8 @@ int socket_connect_error(const struct channel *socket)
 
 bool socket_enable_blocking(const struct channel *socket, uint64_t max_ns)
 {
-    const struct timeval limit = {.tv_sec = (time_t)(max_ns / 1000000000u), .tv_usec = (suseconds_t)(max_ns % 1000000000u / 1000u)};
+    const struct timeval limit = {.tv_sec = (time_t)(max_ns / 1000000000u),
+                                  .tv_usec = (suseconds_t)(max_ns % 1000000000u / 1000u)};
     return setsockopt(socket->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) == 0 &&
            fcntl(socket->fd, F_SETFL, fcntl(socket->fd, F_GETFL) & ~O_NONBLOCK) == 0;
 }

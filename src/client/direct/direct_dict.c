@@ -13,10 +13,12 @@ enum get_outcome { GET_DONE, GET_RETRY, GET_USE_SERVER };
 static enum get_outcome copy_value(const struct dict_entry *found, struct direct_entry *entry)
 {
     const struct dict_value *value = &found->value;
-    if (found->expiry_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
+    /* Expiry and long values need the server. */
+    if (found->expiry_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes)
         return GET_USE_SERVER;
     memcpy(entry->bytes, value->data, value->bytes);
-    entry->value = (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
+    entry->value =
+        (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
     if (value->type == DICT_INTEGER)
         memcpy(&entry->value.integer, entry->bytes, sizeof entry->value.integer);
     if (value->type == DICT_REAL)
@@ -40,8 +42,8 @@ static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t l
 }
 
 /** Makes one optimistic attempt to read the key. It fails if one of the ranges crosses a stripe boundary. */
-static enum get_outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
-                             struct direct_entry *entry)
+static enum get_outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part,
+                                const void *key, uint32_t key_bytes, struct direct_entry *entry)
 {
     struct reader_view view;
     struct dict_entry found;
@@ -56,7 +58,8 @@ static enum get_outcome try_get(const struct reader *reader, uint64_t offset, co
     memcpy(head, bytes, sizeof head);
     if (!reader_view_is_valid(reader, &view))
         return GET_RETRY;
-    if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
+    if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache ||
+        dict.attempts || dict.is_log)
         return GET_USE_SERVER; /* The server must see all reads of a cache, to choose which entries to evict. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &view, offset};
@@ -65,16 +68,21 @@ static enum get_outcome try_get(const struct reader *reader, uint64_t offset, co
     if (!bytes)
         return GET_RETRY;
     enum dict_status status = dict_get(bytes, dict.generation, hash, key, key_bytes, 0, &found);
-    enum get_outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
+    enum get_outcome outcome = status == DICT_DONE      ? copy_value(&found, entry)
+                               : status == DICT_REFUSED ? GET_DONE
+                                                        : GET_USE_SERVER;
     entry->found = status == DICT_DONE;
     return reader_view_is_valid(reader, &view) ? outcome : GET_RETRY;
 }
 
-bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct direct_entry *entry)
+bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes,
+                     struct direct_entry *entry)
 {
-    if (!grid->local || part->length < DICT_HEADER_BYTES || part->address >= grid->bytes || key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+    if (!grid->local || part->length < DICT_HEADER_BYTES || part->address >= grid->bytes ||
+        key_bytes - 1 >= DICT_KEY_BYTES_MAX)
         return false;
-    struct reader *reader = atomic_load_explicit(&grid->reader[split_node(&grid->segment, part->address)], memory_order_acquire);
+    struct reader *reader =
+        atomic_load_explicit(&grid->reader[split_node(&grid->segment, part->address)], memory_order_acquire);
     uint64_t offset = part->address - reader->first;
     if (reader == &reader_none || offset >= grid->segment.bytes || part->length > grid->segment.bytes - offset)
         return false;

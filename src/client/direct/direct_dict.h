@@ -14,8 +14,9 @@ struct direct_entry {
     uint8_t bytes[DIRECT_VALUE_BYTES_MAX];
 };
 
-/** Reads a key directly from one part of a dictionary. Returns false if the caller must ask the server instead: for caches, long values, entries with an
- *  expiry time, and any error. */
-bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct direct_entry *entry);
+/** Reads a key directly from one part of a dictionary. Returns false if the caller must ask the server instead: for
+ *  caches, long values, entries with an expiry time, and any error. */
+bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes,
+                     struct direct_entry *entry);
 
 #endif

@@ -3,7 +3,8 @@
 
 #include "client/direct/direct_read.h"
 
-#define ATTEMPTS_MAX 20u /* attempts under concurrent writes, before falling back to the server, which makes writers wait */
+/* attempts under concurrent writes, before falling back to the server, which makes writers wait */
+#define ATTEMPTS_MAX 20u
 #define CACHE_LINE_BYTES 64u
 
 /** Ranges on one node that would form a single request, and must therefore be read atomically. */
@@ -16,8 +17,10 @@ struct range_group {
     } entries[MULTI_RANGES_MAX];
 };
 
-/** Collects the next ranges on the group's node, starting at *next, and prefetches them. Returns false if one of them cannot be read directly. */
-static bool collect_ranges(struct range_group *group, const struct mcomp *grid, const struct mcomp_range *ranges, size_t count, size_t *next)
+/** Collects the next ranges on the group's node, starting at *next, and prefetches them. Returns false if one of them
+ *  cannot be read directly. */
+static bool collect_ranges(struct range_group *group, const struct mcomp *grid, const struct mcomp_range *ranges,
+                           size_t count, size_t *next)
 {
     uint64_t left = grid->config.server.max_message;
     group->count = 0;
@@ -26,13 +29,15 @@ static bool collect_ranges(struct range_group *group, const struct mcomp *grid, 
         uint64_t offset = range->address - group->reader->first;
         if (offset >= grid->segment.bytes)
             continue;
-        if (range->kind != MCOMP_RANGE_READ || range->length - 1 >= STRIPE_BYTES || range->length > grid->segment.bytes - offset)
+        if (range->kind != MCOMP_RANGE_READ || range->length - 1 >= STRIPE_BYTES ||
+            range->length > grid->segment.bytes - offset)
             return false;
         if (range->length > left)
             return group->count > 0;
         left -= range->length;
         __builtin_prefetch(group->reader->bytes + offset);
-        __builtin_prefetch(group->reader->bytes + offset + (range->length < CACHE_LINE_BYTES ? range->length : CACHE_LINE_BYTES) - 1);
+        __builtin_prefetch(group->reader->bytes + offset +
+                           (range->length < CACHE_LINE_BYTES ? range->length : CACHE_LINE_BYTES) - 1);
         group->entries[group->count++] = (struct group_entry){range, READER_UNSEEN};
     }
     return true;
@@ -50,7 +55,8 @@ static bool copy_consistently(struct range_group *group)
         copy_fence_after_loads();
         for (struct group_entry *entry = group->entries; entry < group->entries + group->count; entry++) {
             const struct mcomp_range *range = entry->range;
-            enum reader_outcome outcome = reader_refresh_range(reader, range->address - reader->first, range->length, range->buffer, &entry->seen);
+            enum reader_outcome outcome = reader_refresh_range(reader, range->address - reader->first, range->length,
+                                                               range->buffer, &entry->seen);
             if (outcome == READER_LOCKED)
                 return false;
             same &= outcome == READER_DONE;
@@ -62,7 +68,8 @@ static bool copy_consistently(struct range_group *group)
 }
 
 /** Reads the ranges that are on one node. Returns their number, or 0 if any of them could not be read. */
-static size_t read_node_ranges(const struct reader *reader, struct mcomp *grid, const struct mcomp_range *ranges, size_t count)
+static size_t read_node_ranges(const struct reader *reader, struct mcomp *grid, const struct mcomp_range *ranges,
+                               size_t count)
 {
     struct range_group group;
     size_t done = 0;

@@ -6,9 +6,9 @@
 
 #include "mcomp_look.h"
 
-#define SHORT_TRIES 200              /* attempts under concurrent writes; together they cost a tenth of a request to the server */
+#define SHORT_TRIES 200 /* attempts under concurrent writes; together they cost a tenth of a request to the server */
 #define LONG_TRIES 2
-#define SHORT_BYTES 8192u            /* longer copies are too likely to be invalidated by a writer */
+#define SHORT_BYTES 8192u /* longer copies are too likely to be invalidated by a writer */
 
 struct node_mapping {
     struct reader reader; /* must be the first member */
@@ -25,7 +25,8 @@ enum mcomp_status parse_env_flag(const char *variable, bool otherwise, bool *ena
     *enabled = is_yes || (otherwise && !is_no);
     if (is_no || is_yes || !value || !*value)
         return MCOMP_OK;
-    return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the environment variable %s must be yes or no", variable);
+    return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the environment variable %s must be yes or no",
+                     variable);
 }
 
 enum mcomp_status direct_reads_open(struct mcomp *grid, bool remote_only, struct mcomp_error *error)
@@ -67,7 +68,8 @@ static struct node_mapping *map_node(const struct mcomp *grid, uint32_t node, ui
     if (!created)
         return NULL;
     created->id = id;
-    if (reader_open(&created->reader, grid->config.grid, node, id, !grid->config.security.on) && reader_accept_token(&created->reader, allowed))
+    if (reader_open(&created->reader, grid->config.grid, node, id, !grid->config.security.on) &&
+        reader_accept_token(&created->reader, allowed))
         return created;
     reader_close(&created->reader);
     free(created);
@@ -114,7 +116,8 @@ void direct_reads_update_node(struct mcomp *grid, uint32_t node, uint64_t id, ui
         mapping = NULL;
     }
     if (mapping) {
-        (void)reader_accept_token(&mapping->reader, allowed); /* fails if another server has started meanwhile; its Hello response then updates the mapping */
+        /* fails if another server has started meanwhile; its Hello response then updates the mapping */
+        (void)reader_accept_token(&mapping->reader, allowed);
     } else if (allowed != 0 && (mapping = map_node(grid, node, id, allowed))) {
         mapping->next = local->mappings;
         local->mappings = mapping;
@@ -140,7 +143,8 @@ int mcomp_node_is_local(struct mcomp *grid, uint32_t node)
 
 int mcomp_node_uses_unix(struct mcomp *grid, uint32_t node)
 {
-    return node < config_listed_nodes(&grid->config) && atomic_load_explicit(&grid->by_unix[node], memory_order_relaxed);
+    return node < config_listed_nodes(&grid->config) &&
+           atomic_load_explicit(&grid->by_unix[node], memory_order_relaxed);
 }
 
 /* ---- reading ---- */

@@ -21,11 +21,13 @@ struct reader reader_none = {.header = &no_header, .allowed = READER_NEVER};
 /* ---- mapping ---- */
 
 /* Returns the section of this kind if it is within the object, otherwise NULL. */
-static const struct layout_section *find_section(const struct layout_fixed *fixed, enum layout_kind kind, uint64_t object_bytes)
+static const struct layout_section *find_section(const struct layout_fixed *fixed, enum layout_kind kind,
+                                                 uint64_t object_bytes)
 {
     for (uint32_t i = 0; i < fixed->section_count && i < LAYOUT_FIXED_SECTIONS_MAX; i++) {
         const struct layout_section *section = &fixed->section[i];
-        if (section->kind == (uint32_t)kind && section->offset <= object_bytes && section->bytes <= object_bytes - section->offset)
+        if (section->kind == (uint32_t)kind && section->offset <= object_bytes &&
+            section->bytes <= object_bytes - section->offset)
             return section;
     }
     return NULL;
@@ -33,11 +35,13 @@ static const struct layout_section *find_section(const struct layout_fixed *fixe
 
 static bool is_supported_layout(const struct layout_header *header)
 {
-    return header->fixed.magic == LAYOUT_MAGIC && header->fixed.version == LAYOUT_VERSION && atomic_load(&header->ready) == LAYOUT_READY &&
+    return header->fixed.magic == LAYOUT_MAGIC && header->fixed.version == LAYOUT_VERSION &&
+           atomic_load(&header->ready) == LAYOUT_READY &&
            (atomic_load(&header->reading.needs) & ~(uint64_t)READING_NEEDS_GROWTH) == 0;
 }
 
-/* Returns true if the segment has the memory id that its server announces to clients. A backup copy has the id of the original. */
+/* Returns true if the segment has the memory id that its server announces to clients. A backup copy has the id of the
+ * original. */
 static bool has_id(const struct layout_header *header, uint64_t id)
 {
     uint64_t original = atomic_load(&header->copy.bytes_id);
@@ -52,13 +56,17 @@ static bool map_segment(struct reader *reader, int fd, uint64_t id)
         return false;
     const struct layout_fixed *fixed = &header.fixed;
     uint64_t object_bytes = (uint64_t)st.st_size;
-    if (!is_supported_layout(&header) || !has_id(&header, id) || fixed->checksum != crc32c(0, fixed, offsetof(struct layout_fixed, checksum)))
+    if (!is_supported_layout(&header) || !has_id(&header, id) ||
+        fixed->checksum != crc32c(0, fixed, offsetof(struct layout_fixed, checksum)))
         return false;
-    const struct layout_section *stripes = find_section(fixed, LAYOUT_STRIPES, object_bytes), *data = find_section(fixed, LAYOUT_DATA, object_bytes);
-    if (!stripes || !data || fixed->size == 0 || data->bytes < fixed->size || stripes->bytes / sizeof(struct stripe) < (fixed->size - 1) / STRIPE_BYTES + 1)
+    const struct layout_section *stripes = find_section(fixed, LAYOUT_STRIPES, object_bytes),
+                                *data = find_section(fixed, LAYOUT_DATA, object_bytes);
+    if (!stripes || !data || fixed->size == 0 || data->bytes < fixed->size ||
+        stripes->bytes / sizeof(struct stripe) < (fixed->size - 1) / STRIPE_BYTES + 1)
         return false;
     uint64_t stripes_end = stripes->offset + stripes->bytes, data_end = data->offset + data->bytes;
-    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* map no more, since the next server may truncate anything past this */
+    /* map no more, since the next server may truncate anything past this */
+    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end);
     uint8_t *map = mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0);
     if (map == MAP_FAILED)
         return false;
@@ -125,8 +133,10 @@ void reader_close(struct reader *reader)
 void reader_release(struct reader *reader)
 {
     atomic_store(&reader->allowed, READER_NEVER);
-    /* Atomically replace the mapping with zeros. A read in progress then sees 0 in `allowed`, which is odd when valid, and fails. */
-    (void)mmap(reader->map, reader->map_bytes, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED, -1, 0);
+    /* Atomically replace the mapping with zeros. A read in progress then sees 0 in `allowed`, which is odd when valid,
+     * and fails. */
+    (void)mmap(reader->map, reader->map_bytes, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED, -1,
+               0);
 }
 
 /* ---- validating the server ---- */
@@ -143,7 +153,8 @@ static bool is_alive(uint32_t server)
 
 bool reader_accept_token(struct reader *reader, uint64_t allowed)
 {
-    uint64_t attaches = atomic_load(&reader->header->attach_count); /* read this first: a new server changes `allowed` before the other fields */
+    /* read this first: a new server changes `allowed` before the other fields */
+    uint64_t attaches = atomic_load(&reader->header->attach_count);
     uint32_t server = atomic_load(&reader->header->reading.server);
     if (allowed == 0 || !is_alive(server) || reader_get_token(reader) != allowed)
         return false;
@@ -156,7 +167,8 @@ bool reader_accept_token(struct reader *reader, uint64_t allowed)
 bool reader_revalidate(struct reader *reader)
 {
     uint64_t allowed = reader_get_token(reader), before = atomic_load(&reader->allowed);
-    if (allowed == 0 || before == READER_NEVER || atomic_load(&reader->header->attach_count) != atomic_load(&reader->attaches) ||
+    if (allowed == 0 || before == READER_NEVER ||
+        atomic_load(&reader->header->attach_count) != atomic_load(&reader->attaches) ||
         atomic_load(&reader->header->reading.server) != atomic_load(&reader->server))
         return false;
     (void)atomic_compare_exchange_strong(&reader->allowed, &before, allowed);
@@ -179,7 +191,8 @@ static uint64_t sum_sequences(const struct stripe *first, const struct stripe *l
 
 enum reader_outcome reader_read_long(const struct reader *reader, uint64_t offset, uint64_t length, void *buf)
 {
-    const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT], *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
+    const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT],
+                        *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
     if (!reader_server_is_alive(reader))
         return READER_CHANGED;
     uint64_t allowed = atomic_load(&reader->allowed), flags = 0;
@@ -206,7 +219,8 @@ bool reader_view_begin(const struct reader *reader, struct reader_view *view)
     return true;
 }
 
-const uint8_t *reader_view_range(const struct reader *reader, struct reader_view *view, uint64_t offset, uint64_t length)
+const uint8_t *reader_view_range(const struct reader *reader, struct reader_view *view, uint64_t offset,
+                                 uint64_t length)
 {
     const struct stripe *stripe = &reader->stripes[offset >> STRIPE_SHIFT];
     uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Blocking lock API. All locks of a handle share one queue, and one thread at a time (the leader) runs it on behalf of all waiting
- *  threads. When no thread is waiting, a background thread runs it periodically, to renew leases and reconnect. */
+/** Blocking lock API. All locks of a handle share one queue, and one thread at a time (the leader) runs it on behalf of
+ *  all waiting threads. When no thread is waiting, a background thread runs it periodically, to renew leases and
+ *  reconnect. */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -14,7 +15,8 @@
 
 #define WATCH_MS_MAX 60000u
 #define POLL_NS UINT64_C(250000000) /* background poll interval; a lost connection must be restored within a second */
-#define RECLAIM_POLL_NS UINT64_C(10000000) /* shorter poll interval while reclaiming locks, which takes several round trips */
+/* shorter poll interval while reclaiming locks, which takes several round trips */
+#define RECLAIM_POLL_NS UINT64_C(10000000)
 
 /** A thread that is waiting for a lock. */
 struct lock_waiter {
@@ -28,20 +30,20 @@ struct lock_waiter {
     struct lock_dispatcher *locker;
     bool done;
     enum mcomp_status status;
-    struct mcomp_error *error;     /* borrowed from the caller; may be NULL */
+    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
 };
 
 struct lock_dispatcher {
-    struct mcomp_queue *queue;   /* owned; used only by the current leader */
-    int wake_fd;                 /* eventfd that wakes the leader when there is new work */
+    struct mcomp_queue *queue; /* owned; used only by the current leader */
+    int wake_fd;               /* eventfd that wakes the leader when there is new work */
     pthread_t thread;
-    pthread_mutex_t lock;        /* guards the fields below */
+    pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t stop;
     bool has_leader, stopping;
-    bool idle;                   /* the background thread sleeps until the next lock is taken */
+    bool idle; /* the background thread sleeps until the next lock is taken */
     TAILQ_HEAD(, lock_waiter) waiters;
     struct lock_waiter *requests, **requests_end; /* lock requests for the leader to submit, in order */
-    struct mcomp_lock *releases; /* locks for the leader to release, in any order */
+    struct mcomp_lock *releases;                  /* locks for the leader to release, in any order */
 };
 
 /* ---- running the queue ---- */
@@ -79,8 +81,8 @@ static void submit_pending_locked(struct lock_dispatcher *locker)
     }
     for (struct lock_waiter *next; waiter; waiter = next) {
         next = waiter->next; /* the waiter may be freed once it is done */
-        enum mcomp_status status =
-            mcomp_queue_lock_take(locker->queue, waiter->address, waiter->options, waiter->lock, waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
+        enum mcomp_status status = mcomp_queue_lock_take(locker->queue, waiter->address, waiter->options, waiter->lock,
+                                                         waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
         if (status == MCOMP_OK)
             continue;
         pthread_mutex_lock(&locker->lock);
@@ -91,11 +93,12 @@ static void submit_pending_locked(struct lock_dispatcher *locker)
     pthread_mutex_lock(&locker->lock);
 }
 
-/** Becomes the leader (the thread that runs the shared queue), and runs the queue until `waiter` is done, or once without blocking if it is NULL. There
- *  must be no other leader. */
+/** Becomes the leader (the thread that runs the shared queue), and runs the queue until `waiter` is done, or once
+ *  without blocking if it is NULL. There must be no other leader. */
 static void run_as_leader_locked(struct lock_dispatcher *locker, const struct lock_waiter *waiter)
 {
-    struct pollfd polled[] = {{.fd = mcomp_queue_fd(locker->queue), .events = POLLIN}, {.fd = locker->wake_fd, .events = POLLIN}};
+    struct pollfd polled[] = {{.fd = mcomp_queue_fd(locker->queue), .events = POLLIN},
+                              {.fd = locker->wake_fd, .events = POLLIN}};
     uint64_t times;
     locker->has_leader = true;
     do {
@@ -129,7 +132,9 @@ static void *dispatcher_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "mcomp-locks");
     LOCK_GUARD(&locker->lock);
     while (!locker->stopping) {
-        uint64_t until_ns = clock_mono_ns() + (!locker->has_leader && lock_session_is_reclaiming(locker->queue) ? RECLAIM_POLL_NS : POLL_NS);
+        uint64_t until_ns =
+            clock_mono_ns() +
+            (!locker->has_leader && lock_session_is_reclaiming(locker->queue) ? RECLAIM_POLL_NS : POLL_NS);
         (void)clock_cond_wait(&locker->stop, &locker->lock, locker->idle ? NEVER : until_ns);
         if (locker->has_leader)
             continue;
@@ -205,10 +210,11 @@ static enum mcomp_status get_dispatcher(struct mcomp *grid, struct lock_dispatch
 
 /* ---- taking and releasing ---- */
 
-enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_lock **lock,
-                                  uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options,
+                                  struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct lock_waiter waiter = {.address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
+    struct lock_waiter waiter = {
+        .address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
     enum mcomp_status status = get_dispatcher(grid, &waiter.locker, error);
     if (status != MCOMP_OK)
         return status;
@@ -265,8 +271,12 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
 {
     const struct holders_output *to = query->arg;
     const Mcomp__V1__HoldersResult *from = response->holders;
-    *to->state = (struct mcomp_lock_state){.version = from->version, .number = from->value >> 16, .shared = from->total && (from->value & 0xffff) != 0xffff,
-                                           .holders = from->total, .waiting = from->waiting, .unclaimed = from->unclaimed};
+    *to->state = (struct mcomp_lock_state){.version = from->version,
+                                           .number = from->value >> 16,
+                                           .shared = from->total && (from->value & 0xffff) != 0xffff,
+                                           .holders = from->total,
+                                           .waiting = from->waiting,
+                                           .unclaimed = from->unclaimed};
     for (size_t i = 0; i < to->capacity && i < from->total; i++) {
         struct mcomp_lock_holder *holder = &to->list[i];
         *holder = (struct mcomp_lock_holder){0};
@@ -280,8 +290,9 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
     return true;
 }
 
-enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms, struct mcomp_lock_state *state,
-                                   struct mcomp_lock_holder *list, size_t capacity, struct mcomp_error *error)
+enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
+                                   struct mcomp_lock_state *state, struct mcomp_lock_holder *list, size_t capacity,
+                                   struct mcomp_error *error)
 {
     struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
     struct holders_output output = {state, list, capacity};
@@ -292,5 +303,6 @@ enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_
     request.address = address;
     request.seen = seen;
     request.wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
-    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, address), &request, handle_holders, &output, grid->timeout_ms + request.wait_ms, error);
+    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, address), &request, handle_holders, &output,
+                     grid->timeout_ms + request.wait_ms, error);
 }

@@ -13,18 +13,18 @@
 #include "client/regions/region_io.h"
 #include "client/submit.h"
 
-#define LEASE_MS 10000u      /* lease assumed until the node's first response */
+#define LEASE_MS 10000u /* lease assumed until the node's first response */
 #define LEASE_MS_MIN 1000u
 #define LEASE_MS_MAX 30000u
-#define RENEWALS 3u          /* renewals per lease period */
-#define RETRY_NS 100000000u  /* delay before a failed background request is retried */
+#define RENEWALS 3u         /* renewals per lease period */
+#define RETRY_NS 100000000u /* delay before a failed background request is retried */
 
 enum lock_state { LOCK_REQUESTED, LOCK_HELD, LOCK_LOST, LOCK_RELEASING };
 
 /** A background request, which no caller waits for. */
 struct background_request {
-    struct query query;      /* its `arg` points to this request */
-    struct op *op;           /* NULL unless the request is in flight */
+    struct query query; /* its `arg` points to this request */
+    struct op *op;      /* NULL unless the request is in flight */
     /** Called when the request succeeds (OK) or fails permanently. */
     void (*done)(struct background_request *background, enum mcomp_status status);
     struct node_locks *node_state;
@@ -37,11 +37,12 @@ TAILQ_HEAD(lock_list, mcomp_lock);
 struct node_locks {
     struct lock_session *lock_session;
     struct conn *conn;
-    struct lock_list locks;          /* locks in state HELD or LOST */
-    uint32_t pending_takes;          /* number of lock requests in flight */
-    uint32_t epoch;                  /* conn->epoch of the connection on which these locks were acquired or reclaimed */
+    struct lock_list locks; /* locks in state HELD or LOST */
+    uint32_t pending_takes; /* number of lock requests in flight */
+    uint32_t epoch;         /* conn->epoch of the connection on which these locks were acquired or reclaimed */
     uint32_t lease_ms;
-    uint32_t requested_lease_ms;     /* last requested lease length, or 0. Sent with each Take, in case the server has restarted */
+    /* last requested lease length, or 0. Sent with each Take, in case the server has restarted */
+    uint32_t requested_lease_ms;
     uint64_t lease_ticket;
     uint64_t expiry_ns, renew_ns;    /* our estimate of the lease's expiry, and when to renew it */
     _Atomic uint64_t expiry_boot_ns; /* expiry on CLOCK_BOOTTIME, which also runs during suspend; read by any thread */
@@ -51,17 +52,17 @@ struct node_locks {
 
 struct lock_session {
     struct mcomp_queue *queue;
-    struct query alarm;               /* never sent; only lets the renewal timer's operation find this session */
+    struct query alarm; /* never sent; only lets the renewal timer's operation find this session */
     uint8_t owner[QUEUE_NAME_BYTES];
     uint64_t tickets;
-    struct lock_list others;          /* locks in state REQUESTED or RELEASING */
+    struct lock_list others; /* locks in state REQUESTED or RELEASING */
     char name[MCOMP_LOCK_NAME_BYTES];
     struct node_locks *node_states[]; /* owned; indexed by node, NULL until first used */
 };
 
 struct mcomp_lock {
     TAILQ_ENTRY(mcomp_lock) link;
-    struct mcomp_lock *next;          /* link in the list of locks to release; see lock_release_link() */
+    struct mcomp_lock *next; /* link in the list of locks to release; see lock_release_link() */
     struct node_locks *node_state;
     uint64_t address, value, memory, holder;
     uint8_t fence[ATOMIC_WORD_BYTES]; /* `value` in the grid's byte order */
@@ -70,7 +71,7 @@ struct mcomp_lock {
     _Atomic uint8_t state;            /* enum lock_state; read by any thread */
     Mcomp__V1__Take take;
     Mcomp__V1__Release release;
-    struct query query;               /* query of the caller's take operation */
+    struct query query;                   /* query of the caller's take operation */
     struct background_request background; /* used to reclaim or release the lock */
     mcomp_callback callback;
     void *arg;
@@ -103,9 +104,10 @@ static void on_background_failed(struct piece *piece, enum mcomp_outcome outcome
 
 static const struct role role_background = {.done = on_background_done, .failed = on_background_failed};
 
-/** Sends a background request, which is resent after each reconnect. Does nothing if it is already in flight. If memory runs out, the renewal timer retries. */
+/** Sends a background request, which is resent after each reconnect. Does nothing if it is already in flight. If memory
+ *  runs out, the renewal timer retries. */
 static void send_background(struct background_request *background, enum wire_op kind, void *message, query_taker *take,
-                       void (*done)(struct background_request *background, enum mcomp_status status))
+                            void (*done)(struct background_request *background, enum mcomp_status status))
 {
     struct conn *conn = background->node_state->conn;
     struct op *op = background->op ? NULL : op_internal(conn->queue, &role_background);
@@ -135,7 +137,8 @@ static void mark_all_lost(struct node_locks *node_state);
 static void set_expiry(struct node_locks *node_state, uint64_t expiry_ns)
 {
     node_state->expiry_ns = expiry_ns;
-    atomic_store_explicit(&node_state->expiry_boot_ns, expiry_ns + clock_ns(CLOCK_BOOTTIME) - clock_mono_ns(), memory_order_relaxed);
+    atomic_store_explicit(&node_state->expiry_boot_ns, expiry_ns + clock_ns(CLOCK_BOOTTIME) - clock_mono_ns(),
+                          memory_order_relaxed);
 }
 
 /** Records the lease length that the node may apply from now on. */
@@ -149,8 +152,8 @@ static void set_lease(struct node_locks *node_state, uint32_t lease_ms)
     set_alarm(node_state->lock_session, node_state->renew_ns);
 }
 
-/** Extends the lease after a response to a request sent at `sent_ns`. If the lease has already expired, the locks stay lost, since the
- *  caller may have seen that. */
+/** Extends the lease after a response to a request sent at `sent_ns`. If the lease has already expired, the locks stay
+ *  lost, since the caller may have seen that. */
 static void extend_lease(struct node_locks *node_state, uint64_t sent_ns)
 {
     uint64_t lease_ns = node_state->lease_ms * UINT64_C(1000000);
@@ -188,7 +191,8 @@ static void on_released(struct background_request *background, enum mcomp_status
     free_if_done(background->lock);
 }
 
-static void submit_release(struct mcomp_lock *lock, void (*done)(struct background_request *background, enum mcomp_status status))
+static void submit_release(struct mcomp_lock *lock,
+                           void (*done)(struct background_request *background, enum mcomp_status status))
 {
     lock->release = (Mcomp__V1__Release)MCOMP__V1__RELEASE__INIT;
     lock->release.address = lock->address;
@@ -259,7 +263,7 @@ static void on_reclaimed(struct background_request *background, enum mcomp_statu
 static void reclaim_all(struct node_locks *node_state)
 {
     struct mcomp_lock *lock;
-    TAILQ_FOREACH(lock, &node_state->locks, link) {
+    TAILQ_FOREACH (lock, &node_state->locks, link) {
         lock->take.value = lock->value;
         lock->take.memory = lock->memory;
         lock->take.lease_ms = node_state->requested_lease_ms;
@@ -297,7 +301,7 @@ static void on_renewed(struct background_request *background, enum mcomp_status 
 static void mark_all_lost(struct node_locks *node_state)
 {
     struct mcomp_lock *lock;
-    TAILQ_FOREACH(lock, &node_state->locks, link) {
+    TAILQ_FOREACH (lock, &node_state->locks, link) {
         if (atomic_load(&lock->state) != LOCK_HELD)
             continue;
         mark_lost(lock);
@@ -324,7 +328,8 @@ static uint64_t maintain_node(struct node_locks *node_state, uint64_t now_ns)
     if (node_state->epoch != node_state->conn->epoch)
         reclaim_all(node_state);
     if (now_ns >= node_state->renew_ns) {
-        send_background(&node_state->keep, WIRE_OP_KEEP_OWNER, &node_state->keep_message, handle_renewal_result, on_renewed);
+        send_background(&node_state->keep, WIRE_OP_KEEP_OWNER, &node_state->keep_message, handle_renewal_result,
+                        on_renewed);
         node_state->renew_ns = now_ns + RETRY_NS;
     }
     return now_ns < node_state->expiry_ns ? earlier(node_state->expiry_ns, node_state->renew_ns) : node_state->renew_ns;
@@ -339,7 +344,7 @@ static void on_alarm(struct op *op, bool cancelled UNUSED)
     for (uint32_t node = 0; node < config_listed_nodes(&lock_session->queue->grid->config); node++)
         if (lock_session->node_states[node])
             next_ns = earlier(next_ns, maintain_node(lock_session->node_states[node], now_ns));
-    TAILQ_FOREACH(lock, &lock_session->others, link)
+    TAILQ_FOREACH (lock, &lock_session->others, link)
         if (atomic_load(&lock->state) == LOCK_RELEASING && !lock->background.op)
             send_release(lock); /* retry after running out of memory */
     set_alarm(lock_session, next_ns);
@@ -379,7 +384,11 @@ static struct node_locks *get_node_state(struct lock_session *lock_session, uint
     node_state = calloc(1, sizeof *node_state);
     if (!node_state)
         return NULL;
-    *node_state = (struct node_locks){.lock_session = lock_session, .conn = conn, .lease_ms = LEASE_MS, .renew_ns = NEVER, .keep = {.node_state = node_state}};
+    *node_state = (struct node_locks){.lock_session = lock_session,
+                                      .conn = conn,
+                                      .lease_ms = LEASE_MS,
+                                      .renew_ns = NEVER,
+                                      .keep = {.node_state = node_state}};
     TAILQ_INIT(&node_state->locks);
     node_state->keep_message = (Mcomp__V1__KeepOwner)MCOMP__V1__KEEP_OWNER__INIT;
     node_state->keep_message.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
@@ -396,7 +405,8 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
     lock->memory = result->memory;
     lock->holder = result->holder;
     le64_put(lock->fence, result->value);
-    if (result->lease_ms && result->lease_ms != lock->node_state->lease_ms && lock->take.ticket >= lock->node_state->lease_ticket)
+    if (result->lease_ms && result->lease_ms != lock->node_state->lease_ms &&
+        lock->take.ticket >= lock->node_state->lease_ticket)
         set_lease(lock->node_state, result->lease_ms);
     return true;
 }
@@ -407,14 +417,18 @@ static void fail_take(struct mcomp_lock *lock, const struct mcomp_completion *co
     struct mcomp_error error;
     mcomp_callback callback = lock->callback;
     void *arg = lock->arg;
-    bool withdrawn = atomic_load(&lock->state) == LOCK_RELEASING, was_sent = lock->query.sent_ns && lock->node_state->conn->state == CONN_READY;
-    enum mcomp_status status = withdrawn ? MCOMP_CANCELLED : completion->status == MCOMP_OK ? MCOMP_DEADLINE_EXCEEDED : completion->status;
+    bool withdrawn = atomic_load(&lock->state) == LOCK_RELEASING,
+         was_sent = lock->query.sent_ns && lock->node_state->conn->state == CONN_READY;
+    enum mcomp_status status = withdrawn                        ? MCOMP_CANCELLED
+                               : completion->status == MCOMP_OK ? MCOMP_DEADLINE_EXCEEDED
+                                                                : completion->status;
     if (completion->error)
         error = *completion->error;
     if (withdrawn)
         error_set(&error, status, 0, lock->node_state->conn->node, "the lock was released before it was taken");
     else if (status == MCOMP_DEADLINE_EXCEEDED && was_sent)
-        error_set(&error, status, 0, lock->node_state->conn->node, "the lock at 0x%" PRIx64 " is held by others", lock->address);
+        error_set(&error, status, 0, lock->node_state->conn->node, "the lock at 0x%" PRIx64 " is held by others",
+                  lock->address);
     if (completion->status == MCOMP_OK || !lock->query.sent_ns)
         free_if_done(lock);
     else if (!withdrawn)
@@ -443,23 +457,29 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
     lock->callback(lock->arg, &(struct mcomp_completion){MCOMP_OK, 0, NULL});
 }
 
-static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_error *error)
+static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t address,
+                                              const struct mcomp_lock_options *options, struct mcomp_error *error)
 {
     struct submission word = {.kind = WIRE_OP_TAKE, .address = address, .length = ATOMIC_WORD_BYTES};
     if (address % ATOMIC_WORD_BYTES)
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
                          ATOMIC_WORD_BYTES);
     if (options->name && strlen(options->name) >= MCOMP_LOCK_NAME_BYTES)
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the name of a lock's holder has %zu bytes; the maximum is %u",
-                         strlen(options->name), MCOMP_LOCK_NAME_BYTES - 1);
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "the name of a lock's holder has %zu bytes; the maximum is %u", strlen(options->name),
+                         MCOMP_LOCK_NAME_BYTES - 1);
     if (options->lease_ms && (options->lease_ms < LEASE_MS_MIN || options->lease_ms > LEASE_MS_MAX))
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a lease of %" PRIu32 " ms is out of range: %u to %u", options->lease_ms,
-                         LEASE_MS_MIN, LEASE_MS_MAX);
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "a lease of %" PRIu32 " ms is out of range: %u to %u", options->lease_ms, LEASE_MS_MIN,
+                         LEASE_MS_MAX);
     return plan_check_word(grid, &word, error);
 }
 
-enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_lock **out,
-                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t address,
+                                        const struct mcomp_lock_options *options, struct mcomp_lock **out,
+                                        uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                        struct mcomp_error *error)
 {
     static const struct mcomp_lock_options none = {0};
     options = options ? options : &none;
@@ -485,7 +505,8 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     lock->take.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
     lock->take.ticket = ++lock_session->tickets;
     lock->take.shared = options->shared;
-    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the client enforces the timeout itself, by cancelling the request with Release */
+    /* the client enforces the timeout itself, by cancelling the request with Release */
+    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX;
     lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
     lock->take.name = lock->name;
     lock->query = query_create(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
@@ -504,7 +525,8 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
         node_state->lease_ticket = lock->take.ticket;
     }
     /* a longer lease applies only once the node confirms it */
-    set_lease(node_state, options->lease_ms && options->lease_ms < node_state->lease_ms ? options->lease_ms : node_state->lease_ms);
+    set_lease(node_state,
+              options->lease_ms && options->lease_ms < node_state->lease_ms ? options->lease_ms : node_state->lease_ms);
     *out = lock;
     return MCOMP_OK;
 }
@@ -581,7 +603,8 @@ struct mcomp_queue *lock_session_queue(const struct mcomp_lock *lock)
 
 int mcomp_lock_is_held(const struct mcomp_lock *lock)
 {
-    return atomic_load(&lock->state) == LOCK_HELD && clock_ns(CLOCK_BOOTTIME) < atomic_load_explicit(&lock->node_state->expiry_boot_ns, memory_order_relaxed);
+    return atomic_load(&lock->state) == LOCK_HELD &&
+           clock_ns(CLOCK_BOOTTIME) < atomic_load_explicit(&lock->node_state->expiry_boot_ns, memory_order_relaxed);
 }
 
 enum mcomp_status mcomp_lock_fence(const struct mcomp_lock *lock, struct mcomp_txn *txn, struct mcomp_error *error)

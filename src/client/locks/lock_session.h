@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The locks of one queue. A session is an "owner" in the sense of docs/reference/protocol.md, and uses the queue's own connections.
+/** The locks of one queue. A session is an "owner" in the sense of docs/reference/protocol.md, and uses the queue's own
+ *  connections.
  *
  *      take      an operation submitted by the caller (operations.c); everything else runs as background requests
  *      renew     an alarm (an operation without pieces) fires when a lease is due for renewal; after a lost connection,

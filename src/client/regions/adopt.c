@@ -23,12 +23,14 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
 }
 
 /** Copies a region to its new address, which may overlap the old one, and zeroes the vacated range. */
-static enum mcomp_status relocate_region(const struct region_call *call, const struct region_relocation *shift, uint8_t *buffer, uint64_t piece)
+static enum mcomp_status relocate_region(const struct region_call *call, const struct region_relocation *shift,
+                                         uint8_t *buffer, uint64_t piece)
 {
     enum mcomp_status status = MCOMP_OK;
     bool down = shift->to < shift->from;
     for (uint64_t done = 0; status == MCOMP_OK && done < shift->bytes; done += piece) {
-        uint64_t length = shift->bytes - done < piece ? shift->bytes - done : piece, at = down ? done : shift->bytes - done - length;
+        uint64_t length = shift->bytes - done < piece ? shift->bytes - done : piece,
+                 at = down ? done : shift->bytes - done - length;
         status = mcomp_read(call->grid, shift->from + at, buffer, length, call->timeout_ms, call->error);
         if (status == MCOMP_OK)
             status = mcomp_write(call->grid, shift->to + at, buffer, length, call->timeout_ms, call->error);
@@ -38,7 +40,8 @@ static enum mcomp_status relocate_region(const struct region_call *call, const s
     end = !down && end > shift->to ? shift->to : end;
     memset(buffer, 0, piece);
     for (; status == MCOMP_OK && from < end; from += piece)
-        status = mcomp_write(call->grid, from, buffer, end - from < piece ? end - from : piece, call->timeout_ms, call->error);
+        status = mcomp_write(call->grid, from, buffer, end - from < piece ? end - from : piece, call->timeout_ms,
+                             call->error);
     return status;
 }
 
@@ -58,7 +61,8 @@ static enum mcomp_status relocate_regions(const struct region_call *call, const 
     return status;
 }
 
-/** Applies the plan. The header is written last, since it makes the directory valid. The old directory is then zeroed. */
+/** Applies the plan. The header is written last, since it makes the directory valid. The old directory is then
+ *  zeroed. */
 static enum mcomp_status apply_plan(const struct region_call *call, const struct region_move *move)
 {
     static const uint8_t zeros[REGION_PAGE_BYTES];
@@ -67,17 +71,23 @@ static enum mcomp_status apply_plan(const struct region_call *call, const struct
     if (status == MCOMP_OK)
         status = mcomp_write(call->grid, move->begin, move->bytes, header - move->begin, call->timeout_ms, call->error);
     if (status == MCOMP_OK)
-        status = mcomp_write(call->grid, header, move->bytes + (header - move->begin), REGION_PAGE_BYTES, call->timeout_ms, call->error);
+        status = mcomp_write(call->grid, header, move->bytes + (header - move->begin), REGION_PAGE_BYTES,
+                             call->timeout_ms, call->error);
     for (uint64_t at = move->old_end; status == MCOMP_OK && at > move->old_begin; at -= REGION_PAGE_BYTES)
         if (at <= move->begin || at > move->end)
-            status = mcomp_write(call->grid, at - REGION_PAGE_BYTES, zeros, REGION_PAGE_BYTES, call->timeout_ms, call->error);
+            status = mcomp_write(call->grid, at - REGION_PAGE_BYTES, zeros, REGION_PAGE_BYTES, call->timeout_ms,
+                                 call->error);
     return status;
 }
 
 struct region_source region_grid_source(const struct region_call *call)
 {
-    return (struct region_source){.grid_bytes = mcomp_size(call->grid), .segment_bytes = mcomp_segment_size(call->grid),
-                                  .atomic_bytes = mcomp_max_message(call->grid), .read = read_grid, .find_used = find_used, .self = (void *)call};
+    return (struct region_source){.grid_bytes = mcomp_size(call->grid),
+                                  .segment_bytes = mcomp_segment_size(call->grid),
+                                  .atomic_bytes = mcomp_max_message(call->grid),
+                                  .read = read_grid,
+                                  .find_used = find_used,
+                                  .self = (void *)call};
 }
 
 enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_t bytes)
@@ -90,7 +100,8 @@ enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_
     old.grid_bytes = old.segment_bytes = bytes;
     if (bytes < REGION_PAGE_BYTES || bytes % REGION_PAGE_BYTES || bytes > mcomp_total_size(call->grid))
         return MCOMP_OK;
-    enum mcomp_status status = region_move_plan(&move, &old, grid_bytes, segment_bytes, mcomp_total_nodes(call->grid) - mcomp_nodes(call->grid), &err);
+    enum mcomp_status status = region_move_plan(&move, &old, grid_bytes, segment_bytes,
+                                                mcomp_total_nodes(call->grid) - mcomp_nodes(call->grid), &err);
     if (status == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (status != MCOMP_OK)
@@ -99,10 +110,12 @@ enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_
         status = region_load_directory(call, &existing);
     else if (move.end) /* The grids have the same size, so the loaded directory is already in place. */
         status = MCOMP_NOT_FOUND;
-    if (status == MCOMP_OK && move.end) /* This grid has its own regions, so the loaded directory is treated as plain data. */
+    /* This grid has its own regions, so the loaded directory is treated as plain data. */
+    if (status == MCOMP_OK && move.end)
         region_directory_free(&existing);
     else if (status == MCOMP_NOT_FOUND)
-        status = region_move_check_target(&move, &old, &err) == MCOMP_OK ? apply_plan(call, &move) : region_set_error(call, &err);
+        status = region_move_check_target(&move, &old, &err) == MCOMP_OK ? apply_plan(call, &move)
+                                                                         : region_set_error(call, &err);
     region_move_free(&move);
     return status;
 }

@@ -10,69 +10,89 @@ struct region_policy;
 /** Context of one API call. */
 struct region_call {
     struct mcomp *grid;
-    uint32_t timeout_ms;       /* timeout for each request */
-    struct mcomp_error *error; /* never NULL */
+    uint32_t timeout_ms;                /* timeout for each request */
+    struct mcomp_error *error;          /* never NULL */
     const struct region_policy *policy; /* NULL unless a node acts for a user; see policy.h */
 };
 
 /** Copies an internal error into call->error. Returns its code. */
 enum mcomp_status region_set_error(const struct region_call *call, const struct err *err);
 
-/** Returns true if this node has joined the grid. If it is not known yet, asks the grid, and updates directory->added_nodes. Leaves call->error alone. */
+/** Returns true if this node has joined the grid. If it is not known yet, asks the grid, and updates
+ *  directory->added_nodes. Leaves call->error alone. */
 bool region_has_node(const struct region_call *call, struct region_directory *directory, uint32_t node);
 
-/** Checks that the handle knows all nodes of the region, and asks the grid if not. Errors: FAILED_PRECONDITION; those of mcomp_refresh_nodes(). */
+/** Checks that the handle knows all nodes of the region, and asks the grid if not. Errors: FAILED_PRECONDITION; those
+ *  of mcomp_refresh_nodes(). */
 MUST_CHECK enum mcomp_status region_check_reachable(const struct region_call *call, const struct region_entry *entry);
 
-/** Creates the placeholder, which an entry on an added node needs, unless it exists. Read the directory again afterwards.
+/** Creates the placeholder, which an entry on an added node needs, unless it exists. Read the directory again
+ *  afterwards.
  *  Errors: FAILED_PRECONDITION if a user's region has its name; those of mcomp_region_create(). */
-MUST_CHECK enum mcomp_status region_ensure_placeholder(const struct region_call *call, const struct region_directory *directory);
+MUST_CHECK enum mcomp_status region_ensure_placeholder(const struct region_call *call,
+                                                       const struct region_directory *directory);
 
 /** Reads the directory, and sets its `added_nodes` to those that the handle knows.
  *  Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
 MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory);
 
-/** Reads the entry of a region. Errors: INVALID_ARGUMENT; NOT_FOUND, also if the user may not see it; those of region_load_directory(). */
-MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, const char *name, struct region_entry *entry);
+/** Reads the entry of a region. Errors: INVALID_ARGUMENT; NOT_FOUND, also if the user may not see it; those of
+ *  region_load_directory(). */
+MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, const char *name,
+                                               struct region_entry *entry);
 
-/** Like mcomp_region_open(), for a caller that goes on to create a missing region: returns NOT_FOUND also if the user may not see it. */
-MUST_CHECK enum mcomp_status region_open_visible(const struct region_call *call, const char *name, struct mcomp_region **region);
+/** Like mcomp_region_open(), for a caller that goes on to create a missing region: returns NOT_FOUND also if the user
+ *  may not see it. */
+MUST_CHECK enum mcomp_status region_open_visible(const struct region_call *call, const char *name,
+                                                 struct mcomp_region **region);
 
-/** Like region_load_directory(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range is in use or the nodes are too small. */
-MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory);
+/** Like region_load_directory(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range
+ *  is in use or the nodes are too small. */
+MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region_call *call,
+                                                             struct region_directory *directory);
 
-/** Writes an entry to its slot, or frees the slot if its state is REGION_FREE. If the directory has changed since it was read, does nothing
- *  and sets *raced; the caller should then reload and retry. */
-MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
-                                          bool *raced);
+/** Writes an entry to its slot, or frees the slot if its state is REGION_FREE. If the directory has changed since it
+ *  was read, does nothing and sets *raced; the caller should then reload and retry. */
+MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call,
+                                                const struct region_directory *directory,
+                                                const struct region_entry *entry, bool *raced);
 
 /** Like region_store_entry(), for several entries in one transaction. */
-MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call, const struct region_directory *directory,
-                                              const struct region_entry *const *entries, size_t count, bool *raced);
+MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call,
+                                                  const struct region_directory *directory,
+                                                  const struct region_entry *const *entries, size_t count, bool *raced);
 
-/** Like mcomp_region_create(), for an additional part of a multi-node dictionary whose part 0 is `first`. Errors: ABORTED if `first` no
- *  longer exists. */
-MUST_CHECK enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
-                                                const struct mcomp_region_info *first, struct mcomp_region **region, uint32_t timeout_ms,
-                                                struct mcomp_error *error);
+/** Like mcomp_region_create(), for an additional part of a multi-node dictionary whose part 0 is `first`. Errors:
+ *  ABORTED if `first` no longer exists. */
+MUST_CHECK enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint64_t bytes,
+                                                const struct mcomp_region_options *options,
+                                                const struct mcomp_region_info *first, struct mcomp_region **region,
+                                                uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Call after the first `bytes` of the grid were loaded from a grid of another size: moves that grid's directory to the end of this one.
+/** Call after the first `bytes` of the grid were loaded from a grid of another size: moves that grid's directory to the
+ *  end of this one.
  *  Returns OK if the data has no directory, or if this grid already has one.
  *  Errors: FAILED_PRECONDITION if there is no space for it; DATA_LOSS if it is corrupt. */
 MUST_CHECK enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_t bytes);
 
-/** Completes unfinished drops: zeroes the memory of dropped regions and frees their slots. `id` selects one region, or 0 for all. */
-MUST_CHECK enum mcomp_status region_clear_dropped(const struct region_call *call, const struct region_directory *directory, uint64_t id);
+/** Completes unfinished drops: zeroes the memory of dropped regions and frees their slots. `id` selects one region, or
+ *  0 for all. */
+MUST_CHECK enum mcomp_status region_clear_dropped(const struct region_call *call,
+                                                  const struct region_directory *directory, uint64_t id);
 
 /** Finds the first nonzero byte in [from, to), or yields `to`. Skips pages that were never written. */
 MUST_CHECK enum mcomp_status region_find_used(const struct region_call *call, uint64_t from, uint64_t to, uint64_t *at);
 
-/** Finds the first run of zero pages at or after `from` that covers `length` bytes, rounded down to pages. Yields `to` if there is none. */
-MUST_CHECK enum mcomp_status region_find_unused(const struct region_call *call, uint64_t from, uint64_t to, uint64_t length, uint64_t *at);
+/** Finds the first run of zero pages at or after `from` that covers `length` bytes, rounded down to pages. Yields `to`
+ *  if there is none. */
+MUST_CHECK enum mcomp_status region_find_unused(const struct region_call *call, uint64_t from, uint64_t to,
+                                                uint64_t length, uint64_t *at);
 
-/** Computes how large a region could grow in place, up to `requested` bytes. Changes nothing, and reads at most 64 MiB. */
-MUST_CHECK enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
-                                               uint64_t requested, uint64_t *max_bytes);
+/** Computes how large a region could grow in place, up to `requested` bytes. Changes nothing, and reads at most 64
+ *  MiB. */
+MUST_CHECK enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory,
+                                               const struct region_entry *entry, uint64_t requested,
+                                               uint64_t *max_bytes);
 
 /** Returns a source that reads the running grid. It borrows `call`. */
 struct region_source region_grid_source(const struct region_call *call);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Drops regions, in three steps: mark the entry as dropped, zero the memory, free the entry. Any client may run the last two steps, even
- * several at once. Each zeroing transaction compares the entry's id, which is never reused, so a late one changes nothing. */
+/* Drops regions, in three steps: mark the entry as dropped, zero the memory, free the entry. Any client may run the
+ * last two steps, even several at once. Each zeroing transaction compares the entry's id, which is never reused, so a
+ * late one changes nothing. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,8 +14,8 @@
 #define CLEAR_BYTES (UINT64_C(1) << 20) /* maximum bytes zeroed per transaction */
 
 /** Zeroes a range on one node, provided that the directory entry is unchanged. Otherwise sets *removed. */
-static enum mcomp_status clear_range(const struct region_call *call, const uint8_t *entry, uint64_t entry_address, uint64_t at, const void *zeros,
-                                    uint64_t length, bool *removed)
+static enum mcomp_status clear_range(const struct region_call *call, const uint8_t *entry, uint64_t entry_address,
+                                     uint64_t at, const void *zeros, uint64_t length, bool *removed)
 {
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
@@ -31,10 +32,12 @@ static enum mcomp_status clear_range(const struct region_call *call, const uint8
     return *removed ? MCOMP_OK : status;
 }
 
-static enum mcomp_status clear_region(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *removed)
+static enum mcomp_status clear_region(const struct region_call *call, const struct region_directory *directory,
+                                      const struct region_entry *entry, bool *removed)
 {
     uint8_t bytes[REGION_ENTRY_BYTES];
-    uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->slot), segment = directory->segment_bytes;
+    uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->slot),
+             segment = directory->segment_bytes;
     uint64_t at = entry->info.address, end = at + entry->info.bytes, chunk = mcomp_max_message(call->grid) / 2;
     chunk = chunk < CLEAR_BYTES ? chunk : CLEAR_BYTES;
     void *zeros = calloc(1, chunk);
@@ -79,7 +82,8 @@ static enum mcomp_status remove_entry(const struct region_call *call, uint64_t i
     return MCOMP_OK;
 }
 
-enum mcomp_status region_clear_dropped(const struct region_call *call, const struct region_directory *directory, uint64_t id)
+enum mcomp_status region_clear_dropped(const struct region_call *call, const struct region_directory *directory,
+                                       uint64_t id)
 {
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < directory->count && status == MCOMP_OK; i++) {
@@ -102,30 +106,36 @@ static void report_incomplete_drop(struct mcomp_error *error)
 {
     char text[MCOMP_ERROR_TEXT_BYTES];
     snprintf(text, sizeof text, "%s", error->text);
-    snprintf(error->text, sizeof error->text, "the region is dropped, but its bytes are not all zero yet; the next client that needs the space clears "
+    snprintf(error->text, sizeof error->text,
+             "the region is dropped, but its bytes are not all zero yet; the next client that needs the space clears "
              "them. %.400s",
              text);
 }
 
-/** Marks the named region, and the other parts of a dictionary, as dropped in the local copy of the directory, and lists their entries.
- *  Errors: NOT_FOUND; FAILED_PRECONDITION if the name is that of a secondary part, or of the placeholder while it is needed. */
-static enum mcomp_status select_entries(struct region_directory *directory, const char *name, const struct region_entry **selected, size_t *count,
-                                        struct err *err)
+/** Marks the named region, and the other parts of a dictionary, as dropped in the local copy of the directory, and
+ *  lists their entries.
+ *  Errors: NOT_FOUND; FAILED_PRECONDITION if the name is that of a secondary part, or of the placeholder while it is
+ *  needed. */
+static enum mcomp_status select_entries(struct region_directory *directory, const char *name,
+                                        const struct region_entry **selected, size_t *count, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     const struct region_entry *found = region_find(directory, name);
     *count = 0;
     if (found && region_part_number(&found->info, base_name) && region_find(directory, base_name))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name, base_name);
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name,
+                       base_name);
     for (size_t i = 0; found && region_is_placeholder(found) && i < directory->count; i++)
         if (directory->entries[i].is_extended)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s must stay while regions are on added nodes, such as %s", name,
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "region %s must stay while regions are on added nodes, such as %s", name,
                            directory->entries[i].info.name);
     for (size_t i = 0; i < directory->count && *count < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
         const char *entry_name = entry->info.name;
         if (entry->state != REGION_IN_USE ||
-            (!region_names_are_equal(entry_name, name) && !(region_part_number(&entry->info, base_name) && region_names_are_equal(base_name, name))))
+            (!region_names_are_equal(entry_name, name) &&
+             !(region_part_number(&entry->info, base_name) && region_names_are_equal(base_name, name))))
             continue;
         selected[(*count)++] = entry;
         entry->state = entry->info.in_place ? REGION_FREE : REGION_DROPPED;
@@ -133,9 +143,10 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     return *count ? MCOMP_OK : region_lookup(directory, name, &found, err);
 }
 
-/** Zeroes the memory of the dropped regions. In-place regions keep their data, so for them it only starts new epochs, which invalidates open handles. */
-static enum mcomp_status finish_drop(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *dropped,
-                                size_t count)
+/** Zeroes the memory of the dropped regions. In-place regions keep their data, so for them it only starts new epochs,
+ *  which invalidates open handles. */
+static enum mcomp_status finish_drop(const struct region_call *call, const struct region_directory *directory,
+                                     const struct region_entry *const *dropped, size_t count)
 {
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < count && status == MCOMP_OK; i++) {
@@ -154,7 +165,8 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
 }
 
 /** Tries once to drop the region under a policy. Sets *raced if the directory changed concurrently. */
-static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name, bool *raced)
+static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name,
+                                  bool *raced)
 {
     const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
     struct region_limits unused;
@@ -171,7 +183,8 @@ static enum mcomp_status try_drop(const struct region_call *call, struct region_
 }
 
 /** Zeroes the dropped regions of this name, and the dropped parts of its dictionary. */
-static enum mcomp_status resume_drop(const struct region_call *call, const struct region_directory *directory, const char *name)
+static enum mcomp_status resume_drop(const struct region_call *call, const struct region_directory *directory,
+                                     const char *name)
 {
     const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
     char base_name[MCOMP_REGION_NAME_BYTES];
@@ -180,7 +193,8 @@ static enum mcomp_status resume_drop(const struct region_call *call, const struc
     for (size_t i = 0; i < directory->count && count < REGION_DICT_PARTS_MAX; i++) {
         const struct region_entry *entry = &directory->entries[i];
         if (entry->state == REGION_DROPPED &&
-            (strcmp(entry->info.name, name) == 0 || (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
+            (strcmp(entry->info.name, name) == 0 ||
+             (region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
             dropped[count++] = entry;
     }
     for (size_t i = 0; i < count; i++) {
@@ -200,14 +214,16 @@ enum mcomp_status region_drop_for_user(const struct region_call *call, const str
         if (status != MCOMP_OK)
             return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
         const struct region_entry *entry = region_find_by_key(&directory, key);
-        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, &raced) : resume_drop(call, &directory, key->name);
+        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, &raced)
+                                                        : resume_drop(call, &directory, key->name);
         region_directory_free(&directory);
     }
     return status;
 }
 
 /** Has the directory's node drop the selected entries. Errors: UNIMPLEMENTED as in remote.h. */
-static enum mcomp_status drop_remotely(const struct region_call *call, const char *name, const struct region_entry *const *selected, size_t count)
+static enum mcomp_status drop_remotely(const struct region_call *call, const char *name,
+                                       const struct region_entry *const *selected, size_t count)
 {
     const struct region_entry *named = NULL;
     uint64_t bytes = 0;
@@ -223,7 +239,8 @@ static enum mcomp_status drop_remotely(const struct region_call *call, const cha
     return status;
 }
 
-enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};

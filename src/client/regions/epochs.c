@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Region epochs keep a stale handle from accessing memory that now belongs to another region. See "Epochs" in docs/internals/regions.md for the
- *  rules and their proof. */
+/** Region epochs keep a stale handle from accessing memory that now belongs to another region. See "Epochs" in
+ *  docs/internals/regions.md for the rules and their proof. */
 #include "client/regions/epochs.h"
 
 #include <string.h>
@@ -27,7 +27,8 @@ enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t a
 
 bool region_is_same(const struct mcomp_region_info *a, const struct mcomp_region_info *b)
 {
-    return a->id == b->id && a->address == b->address && a->created_ns == b->created_ns && strcmp(a->name, b->name) == 0;
+    return a->id == b->id && a->address == b->address && a->created_ns == b->created_ns &&
+           strcmp(a->name, b->name) == 0;
 }
 
 /** Lowers the handle's size if the region is now smaller, which happens when an older snapshot is restored. */
@@ -38,19 +39,23 @@ static void shrink_known_size(struct mcomp_region *region, uint64_t bytes)
     }
 }
 
-/** Checks that the region's entry is still in its slot. If not, sets *exists to false; the caller can read the whole directory for details. */
+/** Checks that the region's entry is still in its slot. If not, sets *exists to false; the caller can read the whole
+ *  directory for details. */
 static enum mcomp_status check_entry(struct mcomp_region *region, const struct region_call *call, bool *exists)
 {
     uint8_t header[REGION_HEADER_BYTES], bytes[REGION_ENTRY_BYTES];
-    uint64_t size = mcomp_size(call->grid), segment = mcomp_segment_size(call->grid), entry_address = region_entry_address(size, region->slot);
+    uint64_t size = mcomp_size(call->grid), segment = mcomp_segment_size(call->grid),
+             entry_address = region_entry_address(size, region->slot);
     struct mcomp_range ranges[] = {{MCOMP_RANGE_READ, region_header_address(size), sizeof header, header},
                                    {MCOMP_RANGE_READ, entry_address, sizeof bytes, bytes}};
     struct region_header found;
     struct region_entry entry;
     struct err err;
-    enum mcomp_status status = mcomp_multi(call->grid, ranges, sizeof ranges / sizeof *ranges, call->timeout_ms, call->error);
-    *exists = status == MCOMP_OK && region_header_decode(header, segment, &found, &err) == MCOMP_OK && region->slot < found.used &&
-             region_entry_decode(bytes, entry_address, &entry, &err) == MCOMP_OK && entry.state == REGION_IN_USE && region_is_same(&entry.info, &region->info);
+    enum mcomp_status status =
+        mcomp_multi(call->grid, ranges, sizeof ranges / sizeof *ranges, call->timeout_ms, call->error);
+    *exists = status == MCOMP_OK && region_header_decode(header, segment, &found, &err) == MCOMP_OK &&
+              region->slot < found.used && region_entry_decode(bytes, entry_address, &entry, &err) == MCOMP_OK &&
+              entry.state == REGION_IN_USE && region_is_same(&entry.info, &region->info);
     if (*exists)
         shrink_known_size(region, entry.info.bytes);
     return status;
@@ -75,18 +80,22 @@ static enum mcomp_status report_dropped(const struct region_call *call, const st
 }
 
 /** Fetches the epochs of nodes `first` to `last`, then verifies that the region still exists. */
-static enum mcomp_status verify_region(struct mcomp_region *region, const struct region_call *call, uint32_t first, uint32_t last)
+static enum mcomp_status verify_region(struct mcomp_region *region, const struct region_call *call, uint32_t first,
+                                       uint32_t last)
 {
     struct region_epoch known[GRID_NODES_MAX];
     bool exists = false;
     for (uint32_t node = first; node <= last; node++) {
         region_io_get_epoch(call->grid, node, &known[node]);
-        enum mcomp_status status = known[node].remote ? MCOMP_OK : region_io_fetch_epoch(call->grid, node, false, call->timeout_ms, call->error);
+        enum mcomp_status status = known[node].remote
+                                       ? MCOMP_OK
+                                       : region_io_fetch_epoch(call->grid, node, false, call->timeout_ms, call->error);
         if (status != MCOMP_OK)
             return status;
         region_io_get_epoch(call->grid, node, &known[node]);
     }
-    enum mcomp_status status = region->range ? region_range_check(region->range, call, &region->info) : check_entry(region, call, &exists);
+    enum mcomp_status status =
+        region->range ? region_range_check(region->range, call, &region->info) : check_entry(region, call, &exists);
     if (status != MCOMP_OK)
         return status;
     if (!exists && !region->range)
@@ -98,10 +107,12 @@ static enum mcomp_status verify_region(struct mcomp_region *region, const struct
     return MCOMP_OK;
 }
 
-enum mcomp_status region_confirm_node(struct mcomp_region *region, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_confirm_node(struct mcomp_region *region, uint32_t node, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    const struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
+    const struct region_call call = {
+        .grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     return verify_region(region, &call, node, node);
 }
 
@@ -110,7 +121,8 @@ static uint32_t node_of(const struct mcomp_region *region, uint64_t address)
     return (uint32_t)(address / mcomp_segment_size(region->grid));
 }
 
-enum mcomp_status region_check_part(struct mcomp_region *region, uint64_t offset, uint64_t length, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_check_part(struct mcomp_region *region, uint64_t offset, uint64_t length, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
     struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error};
     uint64_t address = region->info.address + offset;
@@ -123,7 +135,8 @@ enum mcomp_status mcomp_region_check(struct mcomp_region *region, uint32_t timeo
     return region_check_part(region, 0, region->info.bytes, timeout_ms, error ? error : &local_error);
 }
 
-enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, struct mcomp_region **region,
+                                       uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct region_epoch known[GRID_NODES_MAX];
     uint32_t nodes = mcomp_total_nodes(grid);
@@ -144,10 +157,12 @@ struct transfer_params {
     struct mcomp_error *error; /* never NULL */
 };
 
-static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address, uint8_t *data, uint64_t length);
+static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address,
+                                  uint8_t *data, uint64_t length);
 
 /** Retries the parts of a transfer that nodes rejected because their epoch had changed. */
-static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const struct transfer_params *params, uint64_t address, uint8_t *data)
+static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const struct transfer_params *params,
+                                              uint64_t address, uint8_t *data)
 {
     const struct mcomp_error failed = *params->error;
     for (uint32_t i = 0; i < failed.span_count; i++) {
@@ -157,47 +172,54 @@ static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const
             return params->error->status = MCOMP_UNAVAILABLE;
         }
         enum mcomp_status status =
-            span->outcome == MCOMP_DONE ? MCOMP_OK : transfer(region, params, span->address, data + (span->address - address), span->length);
+            span->outcome == MCOMP_DONE
+                ? MCOMP_OK
+                : transfer(region, params, span->address, data + (span->address - address), span->length);
         if (status != MCOMP_OK)
             return status;
     }
     return MCOMP_OK;
 }
 
-static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address, uint8_t *data, uint64_t length)
+static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address,
+                                  uint8_t *data, uint64_t length)
 {
     uint32_t first = node_of(region, address), last = node_of(region, address + length - 1);
     bool current = true;
     for (uint32_t node = first; node <= last; node++)
         current &= region_io_is_current(region->grid, node, &region->epochs[node]);
     if (!current) {
-        const struct region_call call = {.grid = region->grid, .timeout_ms = region_io_remaining_ms(params->deadline_ns), .error = params->error};
+        const struct region_call call = {
+            .grid = region->grid, .timeout_ms = region_io_remaining_ms(params->deadline_ns), .error = params->error};
         enum mcomp_status status = verify_region(region, &call, first, last);
         if (status == MCOMP_OK)
             status = mcomp_region_address(region, address - region->info.address, length, &address, params->error);
         if (status != MCOMP_OK)
             return status;
     }
-    enum mcomp_status status =
-        region_io_transfer(region->grid, params->write, address, data, length, region->epochs, region_io_remaining_ms(params->deadline_ns), params->error);
+    enum mcomp_status status = region_io_transfer(region->grid, params->write, address, data, length, region->epochs,
+                                                  region_io_remaining_ms(params->deadline_ns), params->error);
     return status == MCOMP_ABORTED ? retry_rejected_spans(region, params, address, data) : status;
 }
 
-static enum mcomp_status transfer_with_timeout(struct mcomp_region *region, bool write, uint64_t address, void *data, uint64_t length, uint32_t timeout_ms,
-                                    struct mcomp_error *error)
+static enum mcomp_status transfer_with_timeout(struct mcomp_region *region, bool write, uint64_t address, void *data,
+                                               uint64_t length, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    const struct transfer_params params = {
-        .write = write, .deadline_ns = region_io_deadline_ns(region->grid, timeout_ms), .error = error ? error : &local_error};
+    const struct transfer_params params = {.write = write,
+                                           .deadline_ns = region_io_deadline_ns(region->grid, timeout_ms),
+                                           .error = error ? error : &local_error};
     return length == 0 ? MCOMP_OK : transfer(region, &params, address, data, length);
 }
 
 static bool try_direct_read(const struct mcomp_region *region, uint64_t address, void *buffer, uint64_t length)
 {
-    return length > 0 && region_io_read_direct(region->grid, address, buffer, length, &region->epochs[node_of(region, address)]);
+    return length > 0 &&
+           region_io_read_direct(region->grid, address, buffer, length, &region->epochs[node_of(region, address)]);
 }
 
-enum mcomp_status mcomp_region_read(struct mcomp_region *region, uint64_t offset, void *buffer, size_t length, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_region_read(struct mcomp_region *region, uint64_t offset, void *buffer, size_t length,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t address;
     enum mcomp_status status = mcomp_region_address(region, offset, length, &address, error);
@@ -206,31 +228,38 @@ enum mcomp_status mcomp_region_read(struct mcomp_region *region, uint64_t offset
     return transfer_with_timeout(region, false, address, buffer, length, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_region_write(struct mcomp_region *region, uint64_t offset, const void *data, size_t length, uint32_t timeout_ms,
-                                     struct mcomp_error *error)
+enum mcomp_status mcomp_region_write(struct mcomp_region *region, uint64_t offset, const void *data, size_t length,
+                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t address;
     enum mcomp_status status = mcomp_region_address(region, offset, length, &address, error);
-    return status == MCOMP_OK ? transfer_with_timeout(region, true, address, (void *)data, length, timeout_ms, error) : status;
+    return status == MCOMP_OK ? transfer_with_timeout(region, true, address, (void *)data, length, timeout_ms, error)
+                              : status;
 }
 
-enum mcomp_status mcomp_queue_region_read(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset, void *buffer, size_t length,
-                                          uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_region_read(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset,
+                                          void *buffer, size_t length, uint32_t timeout_ms, mcomp_callback callback,
+                                          void *arg, struct mcomp_error *error)
 {
     uint64_t address;
     enum mcomp_status status = mcomp_region_address(region, offset, length, &address, error);
     if (status != MCOMP_OK)
         return status;
-    length = try_direct_read(region, address, buffer, length) ? 0 : length; /* after a direct read, submit an empty one just to run the callback */
-    return region_io_transfer_async(queue, false, address, buffer, length, region->epochs, timeout_ms, callback, arg, error);
+    /* after a direct read, submit an empty one just to run the callback */
+    length = try_direct_read(region, address, buffer, length) ? 0 : length;
+    return region_io_transfer_async(queue, false, address, buffer, length, region->epochs, timeout_ms, callback, arg,
+                                    error);
 }
 
-enum mcomp_status mcomp_queue_region_write(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset, const void *data, size_t length,
-                                           uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_region_write(struct mcomp_queue *queue, struct mcomp_region *region, uint64_t offset,
+                                           const void *data, size_t length, uint32_t timeout_ms,
+                                           mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     uint64_t address;
     enum mcomp_status status = mcomp_region_address(region, offset, length, &address, error);
-    return status == MCOMP_OK ? region_io_transfer_async(queue, true, address, (void *)data, length, region->epochs, timeout_ms, callback, arg, error) : status;
+    return status == MCOMP_OK ? region_io_transfer_async(queue, true, address, (void *)data, length, region->epochs,
+                                                         timeout_ms, callback, arg, error)
+                              : status;
 }
 
 void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn)
@@ -238,12 +267,17 @@ void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn)
     region_io_guard(txn, region->epochs);
 }
 
-enum mcomp_status mcomp_region_fence(const struct mcomp_region *region, struct mcomp_txn *txn, struct mcomp_error *error)
+enum mcomp_status mcomp_region_fence(const struct mcomp_region *region, struct mcomp_txn *txn,
+                                     struct mcomp_error *error)
 {
     uint64_t address = region_entry_address(mcomp_size(region->grid), region->slot);
     enum mcomp_status status = txn_compare_address(txn, address, region->entry, REGION_ADDRESS_PREFIX_BYTES, error);
-    if (status == MCOMP_OK && region->info.address >= mcomp_size(region->grid)) /* The prefix of an extended entry has the placeholder's address. */
-        status = txn_compare_address(txn, address + REGION_EXTENDED_ADDRESS_AT, region->entry + REGION_EXTENDED_ADDRESS_AT, sizeof(uint64_t), error);
+    /* The prefix of an extended entry has the placeholder's address. */
+    if (status == MCOMP_OK && region->info.address >= mcomp_size(region->grid))
+        status = txn_compare_address(txn, address + REGION_EXTENDED_ADDRESS_AT,
+                                     region->entry + REGION_EXTENDED_ADDRESS_AT, sizeof(uint64_t), error);
     /* Also compare the creation time, since ids may be reused after a restore. */
-    return status == MCOMP_OK ? txn_compare_address(txn, address + REGION_CREATED_AT, region->entry + REGION_CREATED_AT, sizeof(uint64_t), error) : status;
+    return status == MCOMP_OK ? txn_compare_address(txn, address + REGION_CREATED_AT, region->entry + REGION_CREATED_AT,
+                                                    sizeof(uint64_t), error)
+                              : status;
 }

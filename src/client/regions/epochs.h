@@ -4,11 +4,13 @@
 
 #include "client/regions/directory_access.h"
 
-/** Starts a new epoch on the nodes of a range whose ownership changes. Call it before assigning the range to a region or checking that it
- *  is zero, and after dropping a region. Once it returns, no stale handle can write there. Errors: those of the connection. */
+/** Starts a new epoch on the nodes of a range whose ownership changes. Call it before assigning the range to a region
+ *  or checking that it is zero, and after dropping a region. Once it returns, no stale handle can write there. Errors:
+ *  those of the connection. */
 MUST_CHECK enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes);
 
 /** Fetches a node's epoch, then verifies that the region still exists. Errors: NOT_FOUND; those of the connection. */
-MUST_CHECK enum mcomp_status region_confirm_node(struct mcomp_region *region, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status region_confirm_node(struct mcomp_region *region, uint32_t node, uint32_t timeout_ms,
+                                                 struct mcomp_error *error);
 
 #endif

@@ -18,48 +18,60 @@
 static enum mcomp_status set_region_size(struct mcomp_region_info *info, uint64_t bytes, struct err *err)
 {
     if (bytes < info->bytes)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "region %s has %" PRIu64 " bytes already: give its new length, which must be larger", info->name,
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "region %s has %" PRIu64 " bytes already: give its new length, which must be larger", info->name,
                        info->bytes);
     if (info->type[0]) {
         uint64_t row = info->dimensions > 0 ? info->bytes / info->shape[0] : 0;
         if (row == 0)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "region %s holds a single value of type %s, and cannot grow", info->name, info->type);
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "region %s holds a single value of type %s, and cannot grow",
+                           info->name, info->type);
         if (bytes % row != 0)
             return err_set(err, MCOMP_INVALID_ARGUMENT,
-                           "region %s holds an array whose rows have %" PRIu64 " bytes: its length must be a multiple of that", info->name, row);
+                           "region %s holds an array whose rows have %" PRIu64
+                           " bytes: its length must be a multiple of that",
+                           info->name, row);
         info->shape[0] = bytes / row;
     }
     info->bytes = bytes;
     return MCOMP_OK;
 }
 
-/** Returns true if the region holds a dictionary, job queue or event log, or cannot be read. The name alone is not enough, since an
- *  application may use it for its own data. */
+/** Returns true if the region holds a dictionary, job queue or event log, or cannot be read. The name alone is not
+ *  enough, since an application may use it for its own data. */
 static bool holds_structure(const struct region_call *call, const struct mcomp_region_info *info)
 {
     struct mcomp_error ignored;
     char magic[5];
     return region_is_structure_name(info->name) && !info->type[0] && info->bytes >= sizeof magic &&
-           (mcomp_read(call->grid, info->address, magic, sizeof magic, call->timeout_ms, &ignored) != MCOMP_OK || memcmp(magic, "mcomp", sizeof magic) == 0);
+           (mcomp_read(call->grid, info->address, magic, sizeof magic, call->timeout_ms, &ignored) != MCOMP_OK ||
+            memcmp(magic, "mcomp", sizeof magic) == 0);
 }
 
-/** Returns the address up to which the region may extend: the next region, the end of its area, or the end of its node. */
-static uint64_t growth_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry)
+/** Returns the address up to which the region may extend: the next region, the end of its area, or the end of its
+ *  node. */
+static uint64_t growth_limit(const struct region_call *call, const struct region_directory *directory,
+                             const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
-    uint64_t limit = region_area(directory, entry->is_extended).to, node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
+    uint64_t limit = region_area(directory, entry->is_extended).to,
+             node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
     if (limit < info->address + info->bytes || region_is_placeholder(entry))
         return info->address + info->bytes;
     const struct region_entry *next = region_find_overlap(directory, info->address + info->bytes, limit, entry);
     if (next)
         limit = next->info.address;
-    return node_end < limit && (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info))) ? node_end : limit;
+    return node_end < limit &&
+                   (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info)))
+               ? node_end
+               : limit;
 }
 
 /** Lowers the result of growth_limit() to what a policy allows. */
 static uint64_t apply_limits(const struct region_limits *limits, uint64_t old_end, uint64_t limit)
 {
-    for (const struct region_span *span = limits->excluded; span && span < limits->excluded + limits->excluded_count; span++) {
+    for (const struct region_span *span = limits->excluded; span && span < limits->excluded + limits->excluded_count;
+         span++) {
         if (span->to > old_end && span->from < limit)
             limit = span->from;
     }
@@ -67,17 +79,20 @@ static uint64_t apply_limits(const struct region_limits *limits, uint64_t old_en
     return limit > old_end ? limit : old_end;
 }
 
-static enum mcomp_status report_no_space(const struct region_call *call, const struct mcomp_region_info *info, uint64_t limit)
+static enum mcomp_status report_no_space(const struct region_call *call, const struct mcomp_region_info *info,
+                                         uint64_t limit)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED,
-                  "region %s cannot have more than %" PRIu64 " bytes where it is, since the bytes after it are in use or on another node: create a larger one "
-                  "and copy", info->name, limit - info->address);
+                  "region %s cannot have more than %" PRIu64
+                  " bytes where it is, since the bytes after it are in use or on another node: create a larger one "
+                  "and copy",
+                  info->name, limit - info->address);
     return region_set_error(call, &err);
 }
 
-enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
-                                    uint64_t requested, uint64_t *max_bytes)
+enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory,
+                                    const struct region_entry *entry, uint64_t requested, uint64_t *max_bytes)
 {
     const struct mcomp_region_info *info = &entry->info;
     uint64_t end = info->address + info->bytes, limit = growth_limit(call, directory, entry), used;
@@ -88,15 +103,16 @@ enum mcomp_status region_find_limit(const struct region_call *call, const struct
     return status;
 }
 
-/** Completes a resize. An event log never reports that it is full, so its clients would not notice the new size. Starting a new region epoch makes them
- *  look it up again. */
+/** Completes a resize. An event log never reports that it is full, so its clients would not notice the new size.
+ *  Starting a new region epoch makes them look it up again. */
 static enum mcomp_status finish_grow(const struct region_call *call, const struct mcomp_region_info *info)
 {
     bool is_log = strncmp(info->name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0;
     return is_log ? region_renew_epochs(call, info->address, 1) : MCOMP_OK;
 }
 
-/** Updates the entry copy of a structure, so that its new length survives the loss of the directory. This is optional: errors are ignored. */
+/** Updates the entry copy of a structure, so that its new length survives the loss of the directory. This is optional:
+ *  errors are ignored. */
 static void update_entry_copy_after_growth(const struct region_call *call, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
@@ -106,18 +122,20 @@ static void update_entry_copy_after_growth(const struct region_call *call, const
     struct err ignored;
     if (!region_is_structure_name(info->name) || info->type[0] || info->bytes < DICT_BLOCK_BYTES ||
         mcomp_read(call->grid, info->address, header, sizeof header, call->timeout_ms, NULL) != MCOMP_OK ||
-        dict_parse_header(header, info->bytes, &dict, &ignored) != MCOMP_OK || dict.first < REGION_ENTRY_COPY_AT + sizeof copy ||
-        mcomp_txn_begin(call->grid, &txn, NULL) != MCOMP_OK)
+        dict_parse_header(header, info->bytes, &dict, &ignored) != MCOMP_OK ||
+        dict.first < REGION_ENTRY_COPY_AT + sizeof copy || mcomp_txn_begin(call->grid, &txn, NULL) != MCOMP_OK)
         return;
     region_entry_encode(entry, copy);
-    if (mcomp_txn_compare(txn, info->address, header, DICT_RANGE_FIELDS_BYTES, NULL) == MCOMP_OK && /* it may have migrated by now */
+    /* it may have migrated by now */
+    if (mcomp_txn_compare(txn, info->address, header, DICT_RANGE_FIELDS_BYTES, NULL) == MCOMP_OK &&
         mcomp_txn_write(txn, info->address + REGION_ENTRY_COPY_AT, copy, sizeof copy, NULL) == MCOMP_OK)
         (void)!mcomp_txn_commit(txn, call->timeout_ms, NULL, NULL);
     mcomp_txn_end(txn);
 }
 
 /** Tries once to grow the region. Sets *again if the directory changed concurrently, or if space was freed. */
-static enum mcomp_status try_grow(const struct region_call *call, struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
+static enum mcomp_status try_grow(const struct region_call *call, struct region_directory *directory, const char *name,
+                                  uint64_t bytes, bool *again)
 {
     const struct region_entry *found;
     struct err err;
@@ -133,12 +151,15 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
     if (status != MCOMP_OK)
         return status;
     if (found->is_extended) /* The end of the area depends on whether a later node has joined. */
-        (void)region_has_node(call, directory, (uint32_t)((found->info.address + found->info.bytes - 1) / directory->segment_bytes) + 1);
-    uint64_t old_end = found->info.address + found->info.bytes, limit = apply_limits(&limits, old_end, growth_limit(call, directory, found)), used;
+        (void)region_has_node(call, directory,
+                              (uint32_t)((found->info.address + found->info.bytes - 1) / directory->segment_bytes) + 1);
+    uint64_t old_end = found->info.address + found->info.bytes,
+             limit = apply_limits(&limits, old_end, growth_limit(call, directory, found)), used;
     if (bytes > limit - entry.info.address) {
         const struct region_entry *next = region_find_overlap(directory, old_end, limit + 1, found);
         *again = next && next->state == REGION_DROPPED && !call->policy;
-        return *again ? region_clear_dropped(call, directory, next->info.id) : report_no_space(call, &found->info, limit);
+        return *again ? region_clear_dropped(call, directory, next->info.id)
+                      : report_no_space(call, &found->info, limit);
     }
     uint64_t end = region_occupied_bytes(&limits, entry.info.address + bytes);
     status = region_renew_epochs(call, old_end, end - old_end);
@@ -177,8 +198,8 @@ enum mcomp_status region_grow_for_user(const struct region_call *call, const str
 }
 
 /** Like try_grow(), but has the directory's node do it if possible. */
-static enum mcomp_status try_grow_anywhere(const struct region_call *call, struct region_directory *directory, const char *name, uint64_t bytes,
-                                           uint64_t deadline_ns, bool *again)
+static enum mcomp_status try_grow_anywhere(const struct region_call *call, struct region_directory *directory,
+                                           const char *name, uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
     const struct region_entry *entry = region_find(directory, name);
     enum mcomp_status status = entry ? region_remote_grow(call, &entry->info, bytes) : MCOMP_UNIMPLEMENTED;
@@ -188,8 +209,10 @@ static enum mcomp_status try_grow_anywhere(const struct region_call *call, struc
     return *again ? MCOMP_OK : status;
 }
 
-/** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or if the node does not migrate. */
-static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry, uint64_t bytes, uint64_t deadline_ns, bool *again)
+/** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or
+ *  if the node does not migrate. */
+static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry,
+                                           uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
     if (!entry || !holds_structure(call, &entry->info) || clock_mono_ns() >= deadline_ns)
         return MCOMP_RESOURCE_EXHAUSTED;
@@ -198,7 +221,8 @@ static enum mcomp_status migrate_structure(const struct region_call *call, const
     return status;
 }
 
-enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
@@ -211,7 +235,9 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
         status = region_load_directory(&call, &directory);
         if (status == MCOMP_OK) {
             const struct region_entry *entry = region_find(&directory, name);
-            status = has_migrated && entry && entry->info.bytes >= bytes ? MCOMP_OK : try_grow_anywhere(&call, &directory, name, bytes, deadline_ns, &again);
+            status = has_migrated && entry && entry->info.bytes >= bytes
+                         ? MCOMP_OK
+                         : try_grow_anywhere(&call, &directory, name, bytes, deadline_ns, &again);
             if (status == MCOMP_RESOURCE_EXHAUSTED) {
                 status = migrate_structure(&call, entry, bytes, deadline_ns, &again);
                 has_migrated = true;

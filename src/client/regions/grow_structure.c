@@ -19,7 +19,8 @@ enum mcomp_status region_query_migration_support(const struct region_call *call,
     return node_status_query(call->grid, node, take_migration_support, is_supported, call->timeout_ms, call->error);
 }
 
-enum mcomp_status region_request_length(const struct region_call *call, const struct mcomp_region_info *info, uint64_t bytes)
+enum mcomp_status region_request_length(const struct region_call *call, const struct mcomp_region_info *info,
+                                        uint64_t bytes)
 {
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__Part part = MCOMP__V1__PART__INIT;
@@ -31,7 +32,8 @@ enum mcomp_status region_request_length(const struct region_call *call, const st
     part.length = info->bytes;
     open.part = &part;
     open.min_bytes = bytes;
-    enum mcomp_status status = call_node(call->grid, WIRE_OP_OPEN_PART, node, &open, NULL, NULL, call->timeout_ms, &error);
+    enum mcomp_status status =
+        call_node(call->grid, WIRE_OP_OPEN_PART, node, &open, NULL, NULL, call->timeout_ms, &error);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND || status == MCOMP_ABORTED)
         return status == MCOMP_OK ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_OK;
     *call->error = error;

@@ -19,7 +19,8 @@ struct fetch {
 static bool add_regions(struct fetch *fetch, const Mcomp__V1__ListRegionsResult *result)
 {
     struct region_listing *listing = fetch->listing;
-    const struct region_directory directory = {.grid_bytes = fetch->grid_bytes, .header.slots = result->directory_slots};
+    const struct region_directory directory = {.grid_bytes = fetch->grid_bytes,
+                                               .header.slots = result->directory_slots};
     struct listed_region *larger = realloc(listing->region, (listing->count + result->n_regions + 1) * sizeof *larger);
     struct err ignored;
     fetch->is_out_of_memory = !larger;
@@ -32,7 +33,8 @@ static bool add_regions(struct fetch *fetch, const Mcomp__V1__ListRegionsResult 
         if (sent->entry.len != REGION_ENTRY_BYTES || (listing->count > 0 && sent->slot <= region[-1].entry.slot))
             return false;
         *region = (struct listed_region){.entry.slot = sent->slot, .grants_rights = sent->grants_rights};
-        listing->count += region_entry_decode(sent->entry.data, region_directory_start(&directory), &region->entry, &ignored) == MCOMP_OK &&
+        listing->count += region_entry_decode(sent->entry.data, region_directory_start(&directory), &region->entry,
+                                              &ignored) == MCOMP_OK &&
                           region->entry.state != REGION_FREE;
     }
     return true;
@@ -45,7 +47,8 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
     const Mcomp__V1__ListRegionsResult *result = response->list_regions;
     if (result->version == 0 || (result->next_slot != 0 && result->next_slot <= fetch->next_slot))
         return false;
-    if (fetch->next_slot != 0 && result->version != listing->version) { /* the directory has changed between two pages: start over */
+    /* the directory has changed between two pages: start over */
+    if (fetch->next_slot != 0 && result->version != listing->version) {
         listing->count = fetch->next_slot = 0;
         return true;
     }
@@ -57,8 +60,8 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
     return add_regions(fetch, result);
 }
 
-enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_listing_query *query, struct region_listing *listing, uint32_t timeout_ms,
-                                       struct mcomp_error *error)
+enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_listing_query *query,
+                                       struct region_listing *listing, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct fetch fetch = {.listing = listing, .grid_bytes = mcomp_size(grid)};
     const struct region_call call = {.grid = grid, .error = error};
@@ -73,7 +76,8 @@ enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_l
         request.cached = query->cached;
         request.first_slot = fetch.next_slot;
         struct query page = query_create(WIRE_OP_LIST_REGIONS, &request, handle_page, &fetch);
-        struct submission submission = {.kind = WIRE_OP_LIST_REGIONS, .node = query->cached ? query->node : mcomp_nodes(grid) - 1, .query = &page};
+        struct submission submission = {
+            .kind = WIRE_OP_LIST_REGIONS, .node = query->cached ? query->node : mcomp_nodes(grid) - 1, .query = &page};
         status = call_sync_cancellable(grid, &submission, query->cancel, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_OK && fetch.is_out_of_memory) {
             (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the list of regions");

@@ -25,14 +25,15 @@ struct region_listing_query {
     uint32_t node;              /* whose entries are wanted */
     uint64_t known_version;     /* or 0 */
     const _Atomic bool *cancel; /* another thread may set this to make the fetch fail with CANCELLED; or NULL */
-    bool cached;                /* ask that node for its own name table, instead of the directory's node for the current entries */
+    bool cached; /* ask that node for its own name table, instead of the directory's node for the current entries */
 };
 
 /** Fetches a consistent listing. Owns: on OK the caller calls region_listing_free().
- *  Errors: NOT_FOUND if `cached` is set and the node has no table; FAILED_PRECONDITION while the directory's node is lost or being restored;
- *  UNIMPLEMENTED from an older server; those of the connection. */
-MUST_CHECK enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_listing_query *query, struct region_listing *listing,
-                                                  uint32_t timeout_ms, struct mcomp_error *error);
+ *  Errors: NOT_FOUND if `cached` is set and the node has no table; FAILED_PRECONDITION while the directory's node is
+ *  lost or being restored; UNIMPLEMENTED from an older server; those of the connection. */
+MUST_CHECK enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_listing_query *query,
+                                                  struct region_listing *listing, uint32_t timeout_ms,
+                                                  struct mcomp_error *error);
 void region_listing_free(struct region_listing *listing);
 
 #endif

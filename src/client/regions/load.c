@@ -44,7 +44,9 @@ enum mcomp_status region_check_reachable(const struct region_call *call, const s
     enum mcomp_status status = mcomp_refresh_nodes(call->grid, call->timeout_ms, call->error);
     if (status != MCOMP_OK || end <= mcomp_total_size(call->grid))
         return status;
-    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "region %s is on node %" PRIu64 ", which has not joined the grid: add that node to mcomp.cfg and start it",
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
+                  "region %s is on node %" PRIu64
+                  ", which has not joined the grid: add that node to mcomp.cfg and start it",
                   entry->info.name, (end - 1) / mcomp_segment_size(call->grid));
     return region_set_error(call, &err);
 }
@@ -59,7 +61,8 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
     if (status == MCOMP_OK)
         return status;
     if (status == MCOMP_PERMISSION_DENIED)
-        return err_set(err, status, "you may not read the region directory, which has the names: %s", call->error->text);
+        return err_set(err, status, "you may not read the region directory, which has the names: %s",
+                       call->error->text);
     return err_set(err, status, "%s", call->error->text);
 }
 
@@ -99,8 +102,9 @@ static uint8_t *encode_entries(const struct region_entry *const *entries, size_t
 }
 
 /** Writes the header and entries in one transaction, provided that the header still equals `expected`. */
-static enum mcomp_status commit_update(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES], const uint8_t header[REGION_HEADER_BYTES],
-                                const struct region_entry *const *entries, size_t count, bool *raced)
+static enum mcomp_status commit_update(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES],
+                                       const uint8_t header[REGION_HEADER_BYTES],
+                                       const struct region_entry *const *entries, size_t count, bool *raced)
 {
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
@@ -123,8 +127,8 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     if (status == MCOMP_OK)
         status = mcomp_txn_write(txn, header_address, header, REGION_HEADER_BYTES, error);
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
-        status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->slot), bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES,
-                                 error);
+        status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->slot),
+                                 bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES, error);
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, call->timeout_ms, &result, error);
     mcomp_txn_end(txn);
@@ -133,8 +137,8 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     return *raced ? MCOMP_OK : status;
 }
 
-enum mcomp_status region_store_entries(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *entries,
-                                   size_t count, bool *raced)
+enum mcomp_status region_store_entries(const struct region_call *call, const struct region_directory *directory,
+                                       const struct region_entry *const *entries, size_t count, bool *raced)
 {
     uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
     struct region_header header = directory->header;
@@ -149,7 +153,8 @@ enum mcomp_status region_store_entries(const struct region_call *call, const str
     return commit_update(call, before, after, entries, count, raced);
 }
 
-enum mcomp_status region_store_entry(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *raced)
+enum mcomp_status region_store_entry(const struct region_call *call, const struct region_directory *directory,
+                                     const struct region_entry *entry, bool *raced)
 {
     return region_store_entries(call, directory, &entry, 1, raced);
 }
@@ -159,7 +164,8 @@ static enum mcomp_status report_directory_range_in_use(const struct region_call 
     char size[UNITS_TEXT_BYTES];
     struct err err;
     (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
-                  "the region directory needs the last %s of the grid, from 0x%" PRIx64 " on, and the byte at 0x%" PRIx64
+                  "the region directory needs the last %s of the grid, from 0x%" PRIx64
+                  " on, and the byte at 0x%" PRIx64
                   " there is not zero: move what is in use, and overwrite it with zeros",
                   units_format_bytes(mcomp_size(call->grid) - begin, size), begin, used);
     return region_set_error(call, &err);
@@ -169,13 +175,16 @@ static enum mcomp_status report_directory_range_in_use(const struct region_call 
 static enum mcomp_status create_directory(const struct region_call *call)
 {
     uint64_t segment_bytes = mcomp_segment_size(call->grid), grid_bytes = mcomp_size(call->grid), used;
-    struct region_directory directory = {.grid_bytes = grid_bytes, .segment_bytes = segment_bytes,
-                                         .header = {.slots = region_default_slots(segment_bytes), .generation = 1, .next_id = 1}};
+    struct region_directory directory = {
+        .grid_bytes = grid_bytes,
+        .segment_bytes = segment_bytes,
+        .header = {.slots = region_default_slots(segment_bytes), .generation = 1, .next_id = 1}};
     uint8_t zeros[REGION_HEADER_BYTES] = {0}, header[REGION_HEADER_BYTES];
     bool raced;
     struct err err;
     if (directory.header.slots == 0) {
-        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more");
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
+                      "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more");
         return region_set_error(call, &err);
     }
     uint64_t begin = region_directory_start(&directory);

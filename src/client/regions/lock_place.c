@@ -8,13 +8,15 @@
 #include "client/regions/directory_access.h"
 #include "mcomp_lock.h"
 
-#define LOCK_BYTES 64u /* size of a lock's region: one unit of transaction locking, so that unrelated transactions never conflict with it */
+/* size of a lock's region: one unit of transaction locking, so that unrelated transactions never conflict with it */
+#define LOCK_BYTES 64u
 #define WORD_BYTES 8u
 
-/** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock and its name then
- *  vanish together; on another node, the old lock could still be held when a client recreates the name. A new region has only LOCK_BYTES,
- *  so a larger offset requires an existing one. */
-static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset, struct mcomp_region **region)
+/** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock
+ *  and its name then vanish together; on another node, the old lock could still be held when a client recreates the
+ *  name. A new region has only LOCK_BYTES, so a larger offset requires an existing one. */
+static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset,
+                                          struct mcomp_region **region)
 {
     struct mcomp_region_options options = {.or_open = 1, .on_node = 1, .node = mcomp_nodes(call->grid) - 1};
     if (offset > LOCK_BYTES - WORD_BYTES)
@@ -25,19 +27,24 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
     status = mcomp_region_create(call->grid, name, LOCK_BYTES, &options, region, call->timeout_ms, call->error);
     options.on_node = 0;
     bool is_full = status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED;
-    return is_full ? mcomp_region_create(call->grid, name, LOCK_BYTES, &options, region, call->timeout_ms, call->error) : status;
+    return is_full ? mcomp_region_create(call->grid, name, LOCK_BYTES, &options, region, call->timeout_ms, call->error)
+                   : status;
 }
 
-/** Checks that the region was created for a lock. Other data is overwritten only if the caller gives an explicit offset. */
+/** Checks that the region was created for a lock. Other data is overwritten only if the caller gives an explicit
+ *  offset. */
 static enum mcomp_status check_is_lock_region(const struct mcomp_region_info *info, struct err *err)
 {
     if (info->bytes == LOCK_BYTES && info->type[0] == 0)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the "
-                   "first %u bytes", info->name, info->name, info->name, WORD_BYTES);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the "
+                   "first %u bytes",
+                   info->name, info->name, info->name, WORD_BYTES);
 }
 
-enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint64_t *address, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint64_t *address, uint32_t timeout_ms,
+                                  struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
@@ -51,7 +58,8 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     if (is_number || location[name_bytes])
         status = units_parse_bytes(is_number ? location : location + name_bytes + 1, &offset, &err);
     if (status == MCOMP_OK && offset % WORD_BYTES)
-        status = err_set(&err, MCOMP_INVALID_ARGUMENT, "a lock cannot be at %s: its address must be a multiple of %u", location, WORD_BYTES);
+        status = err_set(&err, MCOMP_INVALID_ARGUMENT, "a lock cannot be at %s: its address must be a multiple of %u",
+                         location, WORD_BYTES);
     if (status != MCOMP_OK)
         return region_set_error(&call, &err);
     *address = offset;
@@ -62,7 +70,8 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     if (status != MCOMP_OK)
         return status;
     status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);
-    status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error) : region_set_error(&call, &err);
+    status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error)
+                                : region_set_error(&call, &err);
     mcomp_region_close(region);
     return status;
 }

@@ -13,8 +13,9 @@ const struct region_entry *region_find_by_key(const struct region_directory *dir
     return NULL;
 }
 
-enum mcomp_status region_admit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *old,
-                               const struct region_entry *changed, struct region_limits *limits)
+enum mcomp_status region_admit(const struct region_call *call, const struct region_directory *directory,
+                               const struct region_entry *old, const struct region_entry *changed,
+                               struct region_limits *limits)
 {
     struct err err;
     *limits = (struct region_limits){0};

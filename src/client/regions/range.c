@@ -15,7 +15,8 @@ struct region_range {
     struct region_directory known; /* owned; the directory as first read. Regions in it may overlap the range */
 };
 
-enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region, struct mcomp_error *error)
+enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region,
+                                    struct mcomp_error *error)
 {
     struct region_call call = {.grid = grid, .error = error};
     struct region_entry entry = {.info = {.address = address, .bytes = bytes}};
@@ -49,14 +50,19 @@ static bool overlaps(const struct mcomp_region_info *region, const struct mcomp_
     return region->address < range->address + range->bytes && range->address < region->address + region->bytes;
 }
 
-/** Returns true if an in-place region covers the whole range. The directory's own bytes are ignored, since no region can cover them. */
-static bool covers_range(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+/** Returns true if an in-place region covers the whole range. The directory's own bytes are ignored, since no region
+ *  can cover them. */
+static bool covers_range(const struct region_directory *directory, const struct mcomp_region_info *region,
+                         const struct mcomp_region_info *range)
 {
-    uint64_t end = range->address + range->bytes, limit = region_area(directory, range->address >= directory->grid_bytes).to;
-    return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
+    uint64_t end = range->address + range->bytes,
+             limit = region_area(directory, range->address >= directory->grid_bytes).to;
+    return region->in_place && region->address <= range->address &&
+           (end < limit ? end : limit) <= region->address + region->bytes;
 }
 
-static bool is_tolerated(const struct region_directory *known, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+static bool is_tolerated(const struct region_directory *known, const struct mcomp_region_info *region,
+                         const struct mcomp_region_info *range)
 {
     for (size_t i = 0; i < known->count; i++) {
         const struct mcomp_region_info *other = &known->entries[i].info;
@@ -67,24 +73,29 @@ static bool is_tolerated(const struct region_directory *known, const struct mcom
 }
 
 /** Returns the first region that overlaps the range and was created after the range's first use, or NULL. */
-static const struct mcomp_region_info *find_conflicting_region(const struct region_directory *known, const struct region_directory *now,
+static const struct mcomp_region_info *find_conflicting_region(const struct region_directory *known,
+                                                               const struct region_directory *now,
                                                                const struct mcomp_region_info *range)
 {
     for (size_t i = 0; i < now->count; i++) {
         const struct mcomp_region_info *region = &now->entries[i].info;
-        if (now->entries[i].state == REGION_IN_USE && overlaps(region, range) && !covers_range(now, region, range) && !is_tolerated(known, region, range))
+        if (now->entries[i].state == REGION_IN_USE && overlaps(region, range) && !covers_range(now, region, range) &&
+            !is_tolerated(known, region, range))
             return region;
     }
     return NULL;
 }
 
-/** Returns true if reading the directory may succeed later. Other errors are permanent: it is missing, corrupt, or not readable by this user. */
+/** Returns true if reading the directory may succeed later. Other errors are permanent: it is missing, corrupt, or not
+ *  readable by this user. */
 static bool is_transient(enum mcomp_status status)
 {
-    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_CANCELLED;
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED ||
+           status == MCOMP_CANCELLED;
 }
 
-enum mcomp_status region_range_check(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info)
+enum mcomp_status region_range_check(struct region_range *range, const struct region_call *call,
+                                     const struct mcomp_region_info *info)
 {
     struct region_directory now = {0};
     struct err err;
@@ -101,7 +112,9 @@ enum mcomp_status region_range_check(struct region_range *range, const struct re
         const struct mcomp_region_info *intruder = find_conflicting_region(&range->known, &now, info);
         status = MCOMP_OK;
         if (intruder) {
-            (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", intruder->name);
+            (void)err_set(&err, MCOMP_NOT_FOUND,
+                          "region %s has some of these bytes now: it was created there, or a snapshot was restored",
+                          intruder->name);
             status = region_set_error(call, &err);
         }
     }

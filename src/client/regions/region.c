@@ -12,12 +12,17 @@
 static void init_txn_context(struct mcomp_region *region)
 {
     uint64_t segment = mcomp_segment_size(region->grid);
-    region->items = (struct region_txn_context){.region = region, .address = mcomp_region_address, .confirm = region_confirm_node, .epochs = region->epochs,
-                                          .first = (uint32_t)(region->info.address / segment),
-                                          .last = (uint32_t)((region->info.address + region->info.bytes - 1) / segment)};
+    region->items =
+        (struct region_txn_context){.region = region,
+                                    .address = mcomp_region_address,
+                                    .confirm = region_confirm_node,
+                                    .epochs = region->epochs,
+                                    .first = (uint32_t)(region->info.address / segment),
+                                    .last = (uint32_t)((region->info.address + region->info.bytes - 1) / segment)};
 }
 
-enum mcomp_status region_new_handle(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region)
+enum mcomp_status region_new_handle(const struct region_call *call, const struct region_entry *entry,
+                                    struct mcomp_region **region)
 {
     struct err err;
     if (!region)
@@ -25,7 +30,8 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     enum mcomp_status status = region_check_reachable(call, entry);
     if (status != MCOMP_OK)
         return status;
-    *region = calloc(1, sizeof **region + GRID_NODES_MAX * sizeof *(*region)->epochs); /* Nodes may join while the handle is open. */
+    /* Nodes may join while the handle is open. */
+    *region = calloc(1, sizeof **region + GRID_NODES_MAX * sizeof *(*region)->epochs);
     if (!*region) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_set_error(call, &err);
@@ -66,7 +72,8 @@ enum mcomp_status region_open_visible(const struct region_call *call, const char
     return status == MCOMP_OK ? region_new_handle(call, &entry, region) : status;
 }
 
-enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
@@ -86,8 +93,8 @@ const struct mcomp_region_info *mcomp_region_info(const struct mcomp_region *reg
     return &region->info;
 }
 
-enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list, size_t capacity, size_t *total, uint32_t timeout_ms,
-                                    struct mcomp_error *error)
+enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list, size_t capacity, size_t *total,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
@@ -127,12 +134,14 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
     if (exists)
         return status;
     struct err err;
-    (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
+    (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name,
+                  entry ? "; there is another of that name: open it" : "");
     (void)region_set_error(&call, &err);
     return region_remote_confirm_missing(&call, region->info.name);
 }
 
-enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length, uint64_t *address, struct mcomp_error *error)
+enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length,
+                                       uint64_t *address, struct mcomp_error *error)
 {
     const struct mcomp_region_info *info = &region->info;
     uint64_t bytes = atomic_load_explicit(&region->bytes, memory_order_relaxed);
@@ -143,7 +152,8 @@ enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64
     struct mcomp_error local_error;
     struct region_call call = {.error = error ? error : &local_error};
     struct err err;
-    (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on are not within region %s, which has %" PRIu64 " bytes", length, offset,
-                  info->name, bytes);
+    (void)err_set(&err, MCOMP_OUT_OF_RANGE,
+                  "%" PRIu64 " bytes from byte %" PRIu64 " on are not within region %s, which has %" PRIu64 " bytes",
+                  length, offset, info->name, bytes);
     return region_set_error(&call, &err);
 }

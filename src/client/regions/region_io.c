@@ -35,13 +35,16 @@ static bool handle_new_epoch(const struct query *query, const Mcomp__V1__Respons
     return true;
 }
 
-enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms,
+                                        struct mcomp_error *error)
 {
     Mcomp__V1__NewRegionEpoch request = MCOMP__V1__NEW_REGION_EPOCH__INIT;
     if (!renew) /* a plain query is enough, since the Hello response carries the epoch */
         return node_status_query(grid, node, NULL, NULL, timeout_ms, error);
-    enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch, &grid->region_epochs[node], timeout_ms, error);
-    /* Older nodes have no epochs. A per-user client also gets UNIMPLEMENTED from a node that has them, but does not know Impersonate. */
+    enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch,
+                                         &grid->region_epochs[node], timeout_ms, error);
+    /* Older nodes have no epochs. A per-user client also gets UNIMPLEMENTED from a node that has them, but does not
+     * know Impersonate. */
     return status == MCOMP_UNIMPLEMENTED && !grid->impersonation ? MCOMP_OK : status;
 }
 
@@ -69,31 +72,38 @@ uint32_t region_io_remaining_ms(uint64_t deadline_ns)
 
 /* ---- transferring data ---- */
 
-bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length, const struct region_epoch *epoch)
+bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length,
+                           const struct region_epoch *epoch)
 {
     uint64_t allowed = atomic_load_explicit(&epoch->local, memory_order_relaxed);
-    if (allowed == 0 ||
-        !(length == sizeof(uint64_t) ? direct_read(grid, address, buffer, sizeof(uint64_t)) : direct_read_with_retries(grid, address, buffer, length)))
+    if (allowed == 0 || !(length == sizeof(uint64_t) ? direct_read(grid, address, buffer, sizeof(uint64_t))
+                                                     : direct_read_with_retries(grid, address, buffer, length)))
         return false;
     const struct reader *reader = atomic_load(&grid->reader[split_node(&grid->segment, address)]);
-    return atomic_load(&reader->header->reading.allowed) == allowed; /* tokens are never reused, so an unchanged token was also valid during the read */
+    /* tokens are never reused, so an unchanged token was also valid during the read */
+    return atomic_load(&reader->header->reading.allowed) == allowed;
 }
 
-static struct submission build_submission(bool write, uint64_t address, void *data, uint64_t length, const struct region_epoch *epochs)
+static struct submission build_submission(bool write, uint64_t address, void *data, uint64_t length,
+                                          const struct region_epoch *epochs)
 {
-    return (struct submission){.kind = (enum wire_op)(write ? OP_REGION_WRITE : OP_REGION_READ), .address = address, .length = length, .data = data,
+    return (struct submission){.kind = (enum wire_op)(write ? OP_REGION_WRITE : OP_REGION_READ),
+                               .address = address,
+                               .length = length,
+                               .data = data,
                                .epochs = epochs};
 }
 
-enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, uint64_t address, void *data, uint64_t length, const struct region_epoch *epochs,
-                                 uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, uint64_t address, void *data, uint64_t length,
+                                     const struct region_epoch *epochs, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct submission submission = build_submission(write, address, data, length, epochs);
     return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
-enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write, uint64_t address, void *data, uint64_t length,
-                                       const struct region_epoch *epochs, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write, uint64_t address, void *data,
+                                           uint64_t length, const struct region_epoch *epochs, uint32_t timeout_ms,
+                                           mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct submission submission = build_submission(write, address, data, length, epochs);
     return submit_async(queue, &submission, timeout_ms, callback, arg, error);
@@ -106,7 +116,7 @@ bool region_plan(struct op *op, const struct submission *submission)
     struct piece *piece;
     if (!plan_range(op, submission))
         return false;
-    TAILQ_FOREACH(piece, &op->pieces, of_op)
+    TAILQ_FOREACH (piece, &op->pieces, of_op)
         piece->range.region_epoch = atomic_load(&submission->epochs[piece->conn->node].remote);
     return true;
 }
@@ -141,7 +151,8 @@ static bool spans_node(const struct region_txn_context *region, uint32_t node)
 
 uint64_t region_io_epoch_to_send(const struct mcomp_txn *txn, uint32_t node)
 {
-    const struct region_epoch *epochs = txn->region && spans_node(txn->region, node) ? txn->region->epochs : txn->epochs;
+    const struct region_epoch *epochs =
+        txn->region && spans_node(txn->region, node) ? txn->region->epochs : txn->epochs;
     return epochs ? region_io_request_epoch(&epochs[node]) : 0;
 }
 
@@ -177,11 +188,14 @@ enum mcomp_status region_io_commit(struct mcomp_txn *txn, uint32_t timeout_ms, s
 
 uint8_t *region_encode_read(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
-    return wire_put_region_read(out, piece->id, timeout_ms, wire_epoch(piece->range.region_epoch), piece->range.address, piece->length);
+    return wire_put_region_read(out, piece->id, timeout_ms, wire_epoch(piece->range.region_epoch), piece->range.address,
+                                piece->length);
 }
 
 uint8_t *region_encode_write(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
-    return piece_put_data(wire_put_region_write_header(out, piece->id, timeout_ms, wire_epoch(piece->range.region_epoch), piece->range.address, piece->length),
+    return piece_put_data(wire_put_region_write_header(out, piece->id, timeout_ms,
+                                                       wire_epoch(piece->range.region_epoch), piece->range.address,
+                                                       piece->length),
                           piece);
 }

@@ -23,17 +23,23 @@ bool region_remote_is_used(const struct mcomp *grid)
     return grid->impersonation || self.role != IDENTITY_NODE;
 }
 
-/** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if it returns UNIMPLEMENTED. */
-static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message, uint64_t bytes, query_taker *take, void *arg)
+/** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if
+ *  it returns UNIMPLEMENTED. */
+static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message,
+                                             uint64_t bytes, query_taker *take, void *arg)
 {
     struct mcomp *grid = call->grid;
     struct mcomp_error error;
     if (!region_remote_is_used(grid))
         return MCOMP_UNIMPLEMENTED;
-    uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms, total_bytes = mcomp_total_size(grid);
-    if (__builtin_mul_overflow(timeout_ms, 1 + (bytes < total_bytes ? bytes : total_bytes) / BYTES_PER_TIMEOUT, &timeout_ms) || timeout_ms > MCOMP_NO_TIMEOUT)
+    uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms,
+             total_bytes = mcomp_total_size(grid);
+    if (__builtin_mul_overflow(timeout_ms, 1 + (bytes < total_bytes ? bytes : total_bytes) / BYTES_PER_TIMEOUT,
+                               &timeout_ms) ||
+        timeout_ms > MCOMP_NO_TIMEOUT)
         timeout_ms = MCOMP_NO_TIMEOUT;
-    enum mcomp_status status = call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, &error);
+    enum mcomp_status status =
+        call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, &error);
     if (status != MCOMP_OK && status != MCOMP_UNIMPLEMENTED)
         *call->error = error;
     return status;
@@ -48,8 +54,8 @@ static Mcomp__V1__RegionKey make_key(const struct mcomp_region_info *region)
     return key;
 }
 
-/** Prints a node's warning on standard error, since it says that another user can access the region, and a successful call has no other way to report it.
- *  A gateway has no terminal of its caller to print on. */
+/** Prints a node's warning on standard error, since it says that another user can access the region, and a successful
+ *  call has no other way to report it. A gateway has no terminal of its caller to print on. */
 static void print_warning(const struct mcomp *grid, const char *warning)
 {
     char shown[MCOMP_ERROR_TEXT_BYTES];
@@ -61,7 +67,8 @@ static void print_warning(const struct mcomp *grid, const char *warning)
 
 /* ---- creating ---- */
 
-/** Returns the current time, with random digits below the clock's resolution. The node takes two requests with the same name and time for one. */
+/** Returns the current time, with random digits below the clock's resolution. The node takes two requests with the same
+ *  name and time for one. */
 static uint64_t make_creation_time(void)
 {
     struct timespec resolution = {0};
@@ -82,25 +89,29 @@ static bool take_created_entry(const struct query *query, const Mcomp__V1__Respo
 {
     const Mcomp__V1__CreateRegionResult *result = response->create_region;
     struct creation *creation = query->arg;
-    const struct region_directory directory = {.grid_bytes = mcomp_size(creation->grid), .header.slots = result->directory_slots};
+    const struct region_directory directory = {.grid_bytes = mcomp_size(creation->grid),
+                                               .header.slots = result->directory_slots};
     struct region_entry *entry = &creation->entry;
     struct err ignored;
     entry->slot = result->slot;
     if (result->entry.len != REGION_ENTRY_BYTES || result->slot >= result->directory_slots ||
-        (uint64_t)result->directory_slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > mcomp_segment_size(creation->grid) ||
-        region_entry_decode(result->entry.data, region_directory_start(&directory), entry, &ignored) != MCOMP_OK || entry->state != REGION_IN_USE ||
-        strcmp(entry->info.name, creation->name) != 0)
+        (uint64_t)result->directory_slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES >
+            mcomp_segment_size(creation->grid) ||
+        region_entry_decode(result->entry.data, region_directory_start(&directory), entry, &ignored) != MCOMP_OK ||
+        entry->state != REGION_IN_USE || strcmp(entry->info.name, creation->name) != 0)
         return false;
     creation->expected_bytes = result->expected_bytes;
     print_warning(creation->grid, result->warning);
     return true;
 }
 
-static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__CreateRegion *request, struct region_entry *entry, uint64_t *expected_bytes)
+static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__CreateRegion *request,
+                                     struct region_entry *entry, uint64_t *expected_bytes)
 {
     struct creation creation = {.grid = call->grid, .name = request->name};
     request->created_ns = make_creation_time();
-    enum mcomp_status status = call_directory_node(call, WIRE_OP_CREATE_REGION, request, request->length, take_created_entry, &creation);
+    enum mcomp_status status =
+        call_directory_node(call, WIRE_OP_CREATE_REGION, request, request->length, take_created_entry, &creation);
     if (status == MCOMP_OK) {
         *entry = creation.entry;
         *expected_bytes = creation.expected_bytes;
@@ -108,7 +119,8 @@ static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__
     return status;
 }
 
-enum mcomp_status region_remote_create(const struct region_call *call, const struct mcomp_region_options *options, struct region_entry *entry)
+enum mcomp_status region_remote_create(const struct region_call *call, const struct mcomp_region_options *options,
+                                       struct region_entry *entry)
 {
     Mcomp__V1__CreateRegion request = MCOMP__V1__CREATE_REGION__INIT;
     struct mcomp_region_info *info = &entry->info;
@@ -125,8 +137,8 @@ enum mcomp_status region_remote_create(const struct region_call *call, const str
     return send_create(call, &request, entry, &unused);
 }
 
-enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec, struct region_entry *entry,
-                                            uint64_t *expected_bytes)
+enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec,
+                                            struct region_entry *entry, uint64_t *expected_bytes)
 {
     Mcomp__V1__CreateRegion request = MCOMP__V1__CREATE_REGION__INIT;
     Mcomp__V1__RegionKey first;
@@ -150,16 +162,19 @@ static bool take_growth_warning(const struct query *query, const Mcomp__V1__Resp
     return true;
 }
 
-enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes)
+enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region,
+                                     uint64_t bytes)
 {
     Mcomp__V1__GrowRegion request = MCOMP__V1__GROW_REGION__INIT;
     Mcomp__V1__RegionKey key = make_key(region);
     request.region = &key;
     request.length = bytes;
-    return call_directory_node(call, WIRE_OP_GROW_REGION, &request, bytes > region->bytes ? bytes - region->bytes : 0, take_growth_warning, call->grid);
+    return call_directory_node(call, WIRE_OP_GROW_REGION, &request, bytes > region->bytes ? bytes - region->bytes : 0,
+                               take_growth_warning, call->grid);
 }
 
-enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes)
+enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region,
+                                     uint64_t bytes)
 {
     Mcomp__V1__DropRegion request = MCOMP__V1__DROP_REGION__INIT;
     Mcomp__V1__RegionKey key = make_key(region);

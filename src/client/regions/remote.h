@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Asks the directory's node to create, grow and drop regions. With TLS, only that node knows which names and how much memory a user may have.
+/** Asks the directory's node to create, grow and drop regions. With TLS, only that node knows which names and how much
+ *  memory a user may have.
  *
- *  The functions that change something return UNIMPLEMENTED if the caller must change the directory itself: the grid has no TLS, the handle belongs to a
- *  node, or the server is of an earlier release. Their timeout applies to each GiB, because the node may have to read or zero all of the memory. */
+ *  The functions that change something return UNIMPLEMENTED if the caller must change the directory itself: the grid
+ *  has no TLS, the handle belongs to a node, or the server is of an earlier release. Their timeout applies to each GiB,
+ *  because the node may have to read or zero all of the memory. */
 #ifndef CLIENT_REGIONS_REMOTE_H
 #define CLIENT_REGIONS_REMOTE_H
 
@@ -13,7 +15,9 @@ bool region_remote_is_used(const struct mcomp *grid);
 
 /** Creates the region that `entry` describes, and replaces *entry with the new one. `options` controls the placement.
  *  Errors: PERMISSION_DENIED; those of mcomp_region_create() without `or_open`. */
-MUST_CHECK enum mcomp_status region_remote_create(const struct region_call *call, const struct mcomp_region_options *options, struct region_entry *entry);
+MUST_CHECK enum mcomp_status region_remote_create(const struct region_call *call,
+                                                  const struct mcomp_region_options *options,
+                                                  struct region_entry *entry);
 
 /** A new part of a dictionary, queue or log. */
 struct region_part_spec {
@@ -21,22 +25,28 @@ struct region_part_spec {
     uint64_t bytes;                        /* 0 for the default */
     bool may_start_small;                  /* the structure can grow by migration */
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
-    uint32_t parts;                        /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
+    uint32_t parts; /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };
 
 /** Creates the region of a part, on a node that the server chooses. Sets *expected_bytes as OpenPart needs it.
  *  Errors: those of region_remote_create(); ABORTED if part 0 no longer exists. */
-MUST_CHECK enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec, struct region_entry *entry,
+MUST_CHECK enum mcomp_status region_remote_create_part(const struct region_call *call,
+                                                       const struct region_part_spec *spec, struct region_entry *entry,
                                                        uint64_t *expected_bytes);
 
-/** Extends a region in place. Errors: PERMISSION_DENIED; NOT_FOUND if it no longer exists; RESOURCE_EXHAUSTED; INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes);
+/** Extends a region in place. Errors: PERMISSION_DENIED; NOT_FOUND if it no longer exists; RESOURCE_EXHAUSTED;
+ *  INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region,
+                                                uint64_t bytes);
 
-/** Drops a region, with the other parts of its dictionary. `bytes` is the length of all of them. Errors: those of mcomp_region_drop(), except NOT_FOUND. */
-MUST_CHECK enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region, uint64_t bytes);
+/** Drops a region, with the other parts of its dictionary. `bytes` is the length of all of them. Errors: those of
+ *  mcomp_region_drop(), except NOT_FOUND. */
+MUST_CHECK enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region,
+                                                uint64_t bytes);
 
-/** Call this when a name was not found, with that error in call->error: the directory hides regions that the user may not see. Returns NOT_FOUND and keeps the
- *  error if there really is no such region. Other errors: PERMISSION_DENIED; those of the connection. */
+/** Call this when a name was not found, with that error in call->error: the directory hides regions that the user may
+ *  not see. Returns NOT_FOUND and keeps the error if there really is no such region. Other errors: PERMISSION_DENIED;
+ *  those of the connection. */
 MUST_CHECK enum mcomp_status region_remote_confirm_missing(const struct region_call *call, const char *name);
 
 #endif

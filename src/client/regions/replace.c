@@ -13,7 +13,8 @@ struct renamed_entries {
 };
 
 /** Renames the region `from`, and any additional parts of its dictionary, in the local copy of the directory. */
-static enum mcomp_status rename_entries(struct region_directory *directory, const char *from, const char *to, struct renamed_entries *renaming, struct err *err)
+static enum mcomp_status rename_entries(struct region_directory *directory, const char *from, const char *to,
+                                        struct renamed_entries *renaming, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0, found = 0; i < directory->count && found < REGION_DICT_PARTS_MAX; i++) {
@@ -32,8 +33,8 @@ static enum mcomp_status rename_entries(struct region_directory *directory, cons
     return MCOMP_OK;
 }
 
-enum mcomp_status region_replace(struct mcomp *grid, const char *name, const char *replacement, const char *retired, int *has_retired, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+enum mcomp_status region_replace(struct mcomp *grid, const char *name, const char *replacement, const char *retired,
+                                 int *has_retired, uint32_t timeout_ms, struct mcomp_error *error)
 {
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error};
     enum mcomp_status status = MCOMP_OK;
@@ -46,7 +47,8 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
         if (status != MCOMP_OK)
             break;
         *has_retired = region_find(&directory, name) != NULL;
-        if (region_lookup(&directory, replacement, &entry, &err) == MCOMP_OK && rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
+        if (region_lookup(&directory, replacement, &entry, &err) == MCOMP_OK &&
+            rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
             rename_entries(&directory, replacement, name, &renaming, &err) == MCOMP_OK)
             status = region_store_entries(&call, &directory, renaming.entry, renaming.count, &raced);
         else
@@ -56,7 +58,8 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
     return status;
 }
 
-enum mcomp_status region_drain(struct mcomp *grid, const struct mcomp_region_info *region, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_drain(struct mcomp *grid, const struct mcomp_region_info *region, uint32_t timeout_ms,
+                               struct mcomp_error *error)
 {
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error};
     return region_renew_epochs(&call, region->address, region->bytes);

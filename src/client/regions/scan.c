@@ -14,7 +14,8 @@
 static enum mcomp_status report_out_of_memory(const struct region_call *call)
 {
     struct err err;
-    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %llu bytes are needed", (unsigned long long)READ_BYTES);
+    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %llu bytes are needed",
+                  (unsigned long long)READ_BYTES);
     return region_set_error(call, &err);
 }
 
@@ -23,17 +24,19 @@ static bool is_zero(const uint8_t *bytes, size_t length)
     return length == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, length - 1) == 0);
 }
 
-/** Narrows the search to the next written range in [*at, to), according to the node's map of written pages. Sets *at to its start and *until to its end.
- *  If the map is unavailable or not permitted, the range is the rest of the node. */
+/** Narrows the search to the next written range in [*at, to), according to the node's map of written pages. Sets *at to
+ *  its start and *until to its end. If the map is unavailable or not permitted, the range is the rest of the node. */
 static enum mcomp_status find_written(const struct region_call *call, uint64_t *at, uint64_t to, uint64_t *until)
 {
     struct mcomp_map_cell cells[CELLS];
     uint64_t segment = mcomp_segment_size(call->grid);
     while (*at < to) {
         uint64_t page = *at / REGION_PAGE_BYTES * REGION_PAGE_BYTES, node_end = (*at / segment + 1) * segment;
-        uint64_t end = to < node_end ? to : node_end, length = (end - page + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+        uint64_t end = to < node_end ? to : node_end,
+                 length = (end - page + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
         uint64_t cell = (length / REGION_PAGE_BYTES + CELLS - 1) / CELLS * REGION_PAGE_BYTES;
-        enum mcomp_status status = mcomp_map(call->grid, page, length, cell, 0, cells, NULL, call->timeout_ms, call->error);
+        enum mcomp_status status =
+            mcomp_map(call->grid, page, length, cell, 0, cells, NULL, call->timeout_ms, call->error);
         *until = end;
         if (status == MCOMP_PERMISSION_DENIED || status == MCOMP_UNIMPLEMENTED)
             return MCOMP_OK;
@@ -102,13 +105,15 @@ enum mcomp_status region_find_used(const struct region_call *call, uint64_t from
     return status;
 }
 
-enum mcomp_status region_find_unused(const struct region_call *call, uint64_t from, uint64_t to, uint64_t length, uint64_t *at)
+enum mcomp_status region_find_unused(const struct region_call *call, uint64_t from, uint64_t to, uint64_t length,
+                                     uint64_t *at)
 {
     uint8_t *bytes = malloc(READ_BYTES);
     if (!bytes)
         return report_out_of_memory(call);
     enum mcomp_status status = MCOMP_OK;
-    uint64_t next = (from + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES, needed = length / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+    uint64_t next = (from + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES,
+             needed = length / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
     bool found = false;
     *at = next;
     while (next < to && !found) {

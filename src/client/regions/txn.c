@@ -6,7 +6,8 @@
 #include "client/regions/handle.h"
 
 #define WAIT_MS_MAX 60000u /* longest wait that a node accepts */
-#define MARGIN_MS 400u     /* the node's wait ends up to this much before the caller's deadline, so that its reply arrives in time */
+/* the node's wait ends up to this much before the caller's deadline, so that its reply arrives in time */
+#define MARGIN_MS 400u
 
 enum mcomp_status mcomp_region_txn_begin(struct mcomp_region *region, struct mcomp_txn **txn, struct mcomp_error *error)
 {
@@ -16,8 +17,8 @@ enum mcomp_status mcomp_region_txn_begin(struct mcomp_region *region, struct mco
     return status;
 }
 
-enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t offset, uint64_t delta, uint64_t *before, uint32_t timeout_ms,
-                                         struct mcomp_error *error)
+enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t offset, uint64_t delta, uint64_t *before,
+                                         uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_txn *txn;
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
@@ -30,9 +31,10 @@ enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t o
     return status;
 }
 
-/** Commits a compare-and-swap. If the comparison fails, sets *found to the current value, or to NULL if the node did not return it because
- *  the request was resent. */
-static enum mcomp_status commit_swap(struct mcomp_txn *txn, uint32_t timeout_ms, const void **found, struct mcomp_error *error)
+/** Commits a compare-and-swap. If the comparison fails, sets *found to the current value, or to NULL if the node did
+ *  not return it because the request was resent. */
+static enum mcomp_status commit_swap(struct mcomp_txn *txn, uint32_t timeout_ms, const void **found,
+                                     struct mcomp_error *error)
 {
     struct mcomp_txn_result result;
     enum mcomp_status status = mcomp_txn_commit(txn, timeout_ms, &result, error);
@@ -42,8 +44,9 @@ static enum mcomp_status commit_swap(struct mcomp_txn *txn, uint32_t timeout_ms,
     return MCOMP_OK;
 }
 
-enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uint64_t offset, uint64_t expected, uint64_t desired, uint64_t *found,
-                                                uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uint64_t offset, uint64_t expected,
+                                                uint64_t desired, uint64_t *found, uint32_t timeout_ms,
+                                                struct mcomp_error *error)
 {
     uint8_t words[2][sizeof expected];
     struct mcomp_txn *txn;
@@ -70,11 +73,12 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
     return status;
 }
 
-enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset, const void *expected, size_t length, uint32_t timeout_ms,
-                                    struct mcomp_error *error)
+enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset, const void *expected, size_t length,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    const struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
+    const struct region_call call = {
+        .grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct mcomp_txn *txn;
     struct err err;
     uint64_t deadline_ns = region_io_deadline_ns(region->grid, timeout_ms);
@@ -94,7 +98,8 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
     mcomp_txn_end(txn);
     if (status != MCOMP_ABORTED)
         return status;
-    (void)err_set(&err, MCOMP_DEADLINE_EXCEEDED, "the %zu bytes from byte %" PRIu64 " of region %s on are not the expected ones yet", length, offset,
+    (void)err_set(&err, MCOMP_DEADLINE_EXCEEDED,
+                  "the %zu bytes from byte %" PRIu64 " of region %s on are not the expected ones yet", length, offset,
                   region->info.name);
     return region_set_error(&call, &err);
 }

@@ -24,7 +24,8 @@ uint64_t mcomp_backoff_ms(const struct mcomp_backoff *backoff, uint32_t attempts
     if (!(backoff->factor > 1))
         return first_ms;
     double pause_ms = (double)first_ms, power = backoff->factor;
-    for (uint32_t exponent = attempts ? attempts - 1 : 0; exponent > 0; exponent /= 2) { /* by squaring, so that programs need not link libm */
+    /* by squaring, so that programs need not link libm */
+    for (uint32_t exponent = attempts ? attempts - 1 : 0; exponent > 0; exponent /= 2) {
         if (exponent % 2)
             pause_ms *= power;
         power *= power; /* may become infinite, which the limit absorbs */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Gets, puts and removes many keys in one call.
  *
- *  The keys are grouped by part, in their given order. In each round, every group sends one request with its first keys, so equal keys never overtake each
- *  other. Between rounds, a group's first key is changed with a step if a batch cannot do it, and the keys are grouped again if a part has moved. */
+ *  The keys are grouped by part, in their given order. In each round, every group sends one request with its first
+ *  keys, so equal keys never overtake each other. Between rounds, a group's first key is changed with a step if a batch
+ *  cannot do it, and the keys are grouped again if a part has moved. */
 #include <stdlib.h>
 
 #include "client/direct/direct_dict.h"
@@ -32,15 +33,15 @@ struct batch_call {
     const struct mcomp_value *values; /* input of a put */
     struct mcomp_value *results;      /* output of a get */
     uint64_t expire_ms;
-    size_t found;                     /* number of changed keys that existed */
+    size_t found; /* number of changed keys that existed */
     uint64_t deadline_ns;
-    size_t *next;                     /* owned; for each key, the next one of its group, or NO_KEY */
-    struct batch_group *groups;       /* owned */
+    size_t *next;               /* owned; for each key, the next one of its group, or NO_KEY */
+    struct batch_group *groups; /* owned */
     uint32_t group_count, in_flight;
-    bool is_idle;                     /* no request is in flight */
-    bool has_moved;                   /* the keys must be grouped again */
-    enum mcomp_status status;         /* of the first failure */
-    struct mcomp_error *error;        /* borrowed */
+    bool is_idle;              /* no request is in flight */
+    bool has_moved;            /* the keys must be grouped again */
+    enum mcomp_status status;  /* of the first failure */
+    struct mcomp_error *error; /* borrowed */
 };
 
 static void fail_for_memory(struct batch_call *call)
@@ -72,13 +73,15 @@ bool batch_plan(struct op *op, const struct submission *submission)
     return true;
 }
 
-/** Sets group->sent to the number of keys for the next request, which is at least 1. Returns an upper bound of the message's size. */
+/** Sets group->sent to the number of keys for the next request, which is at least 1. Returns an upper bound of the
+ *  message's size. */
 static size_t select_keys(struct batch_group *group, uint64_t max_message)
 {
     const struct batch_call *call = group->call;
     size_t bytes = WIRE_HEADER_BYTES;
     group->sent = 0;
-    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !is_long(call, i); i = call->next[i]) {
+    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !is_long(call, i);
+         i = call->next[i]) {
         size_t item_bytes = WIRE_BATCH_ITEM_OVERHEAD + call->keys[i].bytes + value_bytes(call, i);
         if (group->sent > 0 && bytes + item_bytes > max_message)
             break;
@@ -137,7 +140,8 @@ bool batch_handle_response(struct piece *piece, const struct wire_response *resp
     struct batch_group *group = piece->op->batch;
     if (piece->kind == WIRE_OP_DICT_GET_MANY)
         return response->data && handle_entries(group, response->data, response->data + response->data_bytes);
-    const Mcomp__V1__DictBatchResult *result = piece->kind == WIRE_OP_DICT_PUT_MANY ? response->full->dict_put_many : response->full->dict_remove_many;
+    const Mcomp__V1__DictBatchResult *result =
+        piece->kind == WIRE_OP_DICT_PUT_MANY ? response->full->dict_put_many : response->full->dict_remove_many;
     if (result->done > group->sent || result->found > result->done)
         return false;
     for (uint32_t i = 0; i < result->done; i++)
@@ -170,10 +174,12 @@ static void exchange(struct batch_call *call)
     call->status = pool_acquire(grid, &queue, timeout_ms, call->deadline_ns, call->error);
     if (call->status != MCOMP_OK)
         return;
-    for (struct batch_group *group = call->groups; group < call->groups + call->group_count && call->status == MCOMP_OK; group++) {
+    for (struct batch_group *group = call->groups; group < call->groups + call->group_count && call->status == MCOMP_OK;
+         group++) {
         if (group->first == NO_KEY)
             continue;
-        struct submission submission = {.kind = call->kind, .node = split_node(&grid->segment, group->part.address), .batch = group};
+        struct submission submission = {
+            .kind = call->kind, .node = split_node(&grid->segment, group->part.address), .batch = group};
         call->status = submit_async(queue, &submission, timeout_ms, on_request_done, group, call->error);
         call->in_flight += call->status == MCOMP_OK;
     }
@@ -184,12 +190,14 @@ static void exchange(struct batch_call *call)
 
 /* ---- keys that need no batch ---- */
 
-/** Reads the group's keys directly, up to the first that needs the server. The rest go into the request that is then needed anyway. */
+/** Reads the group's keys directly, up to the first that needs the server. The rest go into the request that is then
+ *  needed anyway. */
 static void read_directly(struct batch_group *group)
 {
     const struct batch_call *call = group->call;
     struct direct_entry entry;
-    while (group->first != NO_KEY && direct_dict_get(call->dict->grid, &group->part, call->keys[group->first].data, call->keys[group->first].bytes, &entry))
+    while (group->first != NO_KEY && direct_dict_get(call->dict->grid, &group->part, call->keys[group->first].data,
+                                                     call->keys[group->first].bytes, &entry))
         store_value(group, entry.found, &entry.value);
 }
 
@@ -200,8 +208,8 @@ static void change_first_key(struct batch_group *group)
     const struct mcomp_key *key = &call->keys[group->first];
     uint32_t timeout_ms = region_io_remaining_ms(call->deadline_ns);
     if (call->values) {
-        call->status = mcomp_dict_put(call->dict, key->data, key->bytes, call->values[group->first], call->expire_ms, MCOMP_PUT_ALWAYS, NULL, timeout_ms,
-                                      call->error);
+        call->status = mcomp_dict_put(call->dict, key->data, key->bytes, call->values[group->first], call->expire_ms,
+                                      MCOMP_PUT_ALWAYS, NULL, timeout_ms, call->error);
     } else {
         enum mcomp_status status = mcomp_dict_remove(call->dict, key->data, key->bytes, NULL, timeout_ms, call->error);
         call->found += status == MCOMP_OK;
@@ -241,8 +249,8 @@ static uint32_t find_part_index(const struct part_location *parts, uint32_t coun
     return low;
 }
 
-/** Replaces call->groups with one group for each current part, and moves the keys of `old` into them. Equal keys stay in order, since they come from the
- *  same group. */
+/** Replaces call->groups with one group for each current part, and moves the keys of `old` into them. Equal keys stay
+ *  in order, since they come from the same group. */
 static void group_keys(struct batch_call *call, const struct batch_group *old, uint32_t old_count)
 {
     uint32_t count;
@@ -303,7 +311,8 @@ static void run_rounds(struct batch_call *call)
     }
 }
 
-static enum mcomp_status run_batch(struct batch_call call, size_t count, size_t *found, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status run_batch(struct batch_call call, size_t count, size_t *found, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     call.error = error ? error : &local_error;
@@ -326,21 +335,25 @@ static enum mcomp_status run_batch(struct batch_call call, size_t count, size_t 
     return call.status;
 }
 
-enum mcomp_status mcomp_dict_get_many(struct mcomp_dict *dict, const struct mcomp_key *keys, struct mcomp_value *values, size_t count, uint32_t timeout_ms,
-                                      struct mcomp_error *error)
+enum mcomp_status mcomp_dict_get_many(struct mcomp_dict *dict, const struct mcomp_key *keys, struct mcomp_value *values,
+                                      size_t count, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return run_batch((struct batch_call){.dict = dict, .kind = WIRE_OP_DICT_GET_MANY, .keys = keys, .results = values}, count, NULL, timeout_ms, error);
+    return run_batch((struct batch_call){.dict = dict, .kind = WIRE_OP_DICT_GET_MANY, .keys = keys, .results = values},
+                     count, NULL, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_dict_put_many(struct mcomp_dict *dict, const struct mcomp_key *keys, const struct mcomp_value *values, size_t count, uint64_t expire_ms,
+enum mcomp_status mcomp_dict_put_many(struct mcomp_dict *dict, const struct mcomp_key *keys,
+                                      const struct mcomp_value *values, size_t count, uint64_t expire_ms,
                                       uint32_t timeout_ms, struct mcomp_error *error)
 {
-    const struct batch_call call = {.dict = dict, .kind = WIRE_OP_DICT_PUT_MANY, .keys = keys, .values = values, .expire_ms = expire_ms};
+    const struct batch_call call = {
+        .dict = dict, .kind = WIRE_OP_DICT_PUT_MANY, .keys = keys, .values = values, .expire_ms = expire_ms};
     return run_batch(call, count, NULL, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_dict_remove_many(struct mcomp_dict *dict, const struct mcomp_key *keys, size_t count, size_t *removed, uint32_t timeout_ms,
-                                         struct mcomp_error *error)
+enum mcomp_status mcomp_dict_remove_many(struct mcomp_dict *dict, const struct mcomp_key *keys, size_t count,
+                                         size_t *removed, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return run_batch((struct batch_call){.dict = dict, .kind = WIRE_OP_DICT_REMOVE_MANY, .keys = keys}, count, removed, timeout_ms, error);
+    return run_batch((struct batch_call){.dict = dict, .kind = WIRE_OP_DICT_REMOVE_MANY, .keys = keys}, count, removed,
+                     timeout_ms, error);
 }

@@ -17,26 +17,28 @@ struct dict_request {
         dict_callback *dict_callback; /* callback of dict_submit(), which also uses `result` and `value` */
     };
     void *arg;
-    size_t bytes;            /* length of `message` */
-    uint32_t wait_ms;        /* how long the node waits until a short step can commit */
-    int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
+    size_t bytes;     /* length of `message` */
+    uint32_t wait_ms; /* how long the node waits until a short step can commit */
+    int refusal;      /* Mcomp__V1__Refusal, or 0 if the step was not refused */
     bool is_get;
     bool found;
-    bool has_version;        /* the step's condition is a version */
-    bool out_of_memory;      /* the request succeeded, but there was no memory for the value */
-    bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
-    uint8_t size_class;      /* in `cache` */
+    bool has_version;   /* the step's condition is a version */
+    bool out_of_memory; /* the request succeeded, but there was no memory for the value */
+    bool is_job;        /* a job queue step, which uses `jobs` instead of `outputs` */
+    uint8_t size_class; /* in `cache` */
     struct wire_part part;
     struct dict_outputs outputs;
     struct jobs_results jobs;
     struct wire_dict_result result;
     struct mcomp_value value; /* owned; a copy of the bytes that a step has returned */
-    uint8_t message[];       /* encoded Step or DictGet */
+    uint8_t message[];        /* encoded Step or DictGet */
 };
 
-/** Allocates a request for a step without outputs, with space for a message of `capacity` bytes. The caller must set `part`, `message` and `bytes`.
- *  `queue` is the queue that will send it, or NULL for a blocking call. Returns NULL if out of memory. */
-static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue *queue, struct structure_location *location, size_t capacity)
+/** Allocates a request for a step without outputs, with space for a message of `capacity` bytes. The caller must set
+ *  `part`, `message` and `bytes`. `queue` is the queue that will send it, or NULL for a blocking call. Returns NULL if
+ *  out of memory. */
+static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue *queue,
+                                                              struct structure_location *location, size_t capacity)
 {
     size_t bytes = sizeof(struct dict_request) + capacity;
     unsigned size_class = block_class(bytes);
@@ -54,8 +56,10 @@ static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue
     return request;
 }
 
-/** Returns the connection to the request's node if a piece can be queued on it without allocating, checking or tracing anything. Otherwise returns NULL. */
-static ALWAYS_INLINE struct conn *dict_request_find_conn(const struct mcomp_queue *queue, const struct dict_request *request)
+/** Returns the connection to the request's node if a piece can be queued on it without allocating, checking or tracing
+ *  anything. Otherwise returns NULL. */
+static ALWAYS_INLINE struct conn *dict_request_find_conn(const struct mcomp_queue *queue,
+                                                         const struct dict_request *request)
 {
     const struct mcomp *grid = queue->grid;
     if (request->part.address >= grid->bytes || !queue->slots.free || queue->trace)
@@ -64,7 +68,8 @@ static ALWAYS_INLINE struct conn *dict_request_find_conn(const struct mcomp_queu
 }
 
 /** Encodes an Execute request with the step, following the contract of operation.encode. Never fails. */
-static inline uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request)
+static inline uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms,
+                                        const struct lane_id *lane, const struct dict_request *request)
 {
     const uint8_t *message = request->message;
     if (request->bytes > INLINE_BYTES) {
@@ -76,14 +81,16 @@ static inline uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint3
     return wire_put_step(out, piece->id, timeout_ms, lane, message, request->bytes, request->wait_ms);
 }
 
-/** Maps all the ways in which a node refuses a version to REFUSAL_VERSION: it may also report that the key is present or absent. */
+/** Maps all the ways in which a node refuses a version to REFUSAL_VERSION: it may also report that the key is present
+ *  or absent. */
 static inline int dict_normalize_refusal(int refusal, bool has_version)
 {
     bool is_presence = refusal == MCOMP__V1__REFUSAL__REFUSAL_PRESENT || refusal == MCOMP__V1__REFUSAL__REFUSAL_ABSENT;
     return has_version && is_presence ? MCOMP__V1__REFUSAL__REFUSAL_VERSION : refusal;
 }
 
-/** Stores the StepResult of a committed step, or the reason for its refusal. Returns false if the response is malformed. */
+/** Stores the StepResult of a committed step, or the reason for its refusal. Returns false if the response is
+ *  malformed. */
 bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed);
 /** Stores the StepResult of a wire_usual_response. Returns false if it is malformed. */
 bool dict_handle_usual_step_result(struct dict_request *request, const uint8_t *result, const uint8_t *end);
@@ -91,11 +98,14 @@ bool dict_handle_usual_step_result(struct dict_request *request, const uint8_t *
 bool jobs_handle_step_result(struct dict_request *request, const uint8_t *message, size_t bytes);
 
 /** Send a request, either blocking or with a callback, and free it when done. */
-MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms, struct mcomp_error *error);
-MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms,
+                                            struct mcomp_error *error);
+MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request,
+                                             uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                              struct mcomp_error *error);
 
-/** Given an operation's callback and argument, returns the argument that its caller passed. dict_send_async() substitutes its own. */
+/** Given an operation's callback and argument, returns the argument that its caller passed. dict_send_async()
+ *  substitutes its own. */
 const void *dict_caller_arg(mcomp_callback callback, const void *arg);
 
 /* ---- values ---- */

@@ -28,7 +28,8 @@ static ALWAYS_INLINE bool copy_value(const struct wire_value *from, struct mcomp
         data = malloc(from->bytes + 1);
         to->room = data ? from->bytes + 1 : 0;
     }
-    *to = (struct mcomp_value){(enum mcomp_value_type)from->type, from->integer, from->real, data, from->bytes, to->room};
+    *to =
+        (struct mcomp_value){(enum mcomp_value_type)from->type, from->integer, from->real, data, from->bytes, to->room};
     if (!data)
         return false;
     if (from->bytes > 0)
@@ -67,7 +68,8 @@ static bool decode_step_result(struct dict_request *request, const uint8_t *mess
         return jobs_handle_step_result(request, message, bytes);
     if (!wire_decode_step_result(message, bytes, &decoded))
         return false;
-    if (request->outputs.result && decoded.value.bytes > 0) { /* Unlike a get, a step may complete after its response has been freed. */
+    /* Unlike a get, a step may complete after its response has been freed. */
+    if (request->outputs.result && decoded.value.bytes > 0) {
         request->out_of_memory = !dict_copy_value(&decoded.value, &request->value);
         decoded.value.data = request->value.data;
     }
@@ -162,14 +164,16 @@ static inline void free_request(struct dict_request *request)
         free(request);
 }
 
-static ALWAYS_INLINE void find_part(struct structure_location *location, const void *key, size_t key_bytes, struct wire_part *part)
+static ALWAYS_INLINE void find_part(struct structure_location *location, const void *key, size_t key_bytes,
+                                    struct wire_part *part)
 {
     if (!location_get_only_part(location, part))
         *part = location_part_for_key(location, key, key_bytes);
 }
 
 /** Allocates and encodes a get, which has no outputs yet. Returns NULL if out of memory. */
-static ALWAYS_INLINE struct dict_request *build_get(struct mcomp_queue *queue, struct structure_location *location, const void *key, size_t key_bytes)
+static ALWAYS_INLINE struct dict_request *build_get(struct mcomp_queue *queue, struct structure_location *location,
+                                                    const void *key, size_t key_bytes)
 {
     struct dict_request *request = dict_request_create(queue, location, WIRE_HEADER_BYTES + key_bytes);
     if (!request)
@@ -181,7 +185,8 @@ static ALWAYS_INLINE struct dict_request *build_get(struct mcomp_queue *queue, s
 }
 
 /** Like build_get(), for a step or a get. Sets step->part. */
-static ALWAYS_INLINE struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step)
+static ALWAYS_INLINE struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location,
+                                                        struct wire_step *step)
 {
     if (step->kind == WIRE_STEP_GET) {
         struct dict_request *request = build_get(queue, location, step->key, step->key_bytes);
@@ -203,12 +208,18 @@ static ALWAYS_INLINE struct dict_request *build_request(struct mcomp_queue *queu
 static struct submission build_submission(const struct mcomp *grid, struct dict_request *request)
 {
     if (request->is_get)
-        return (struct submission){.kind = WIRE_OP_DICT_GET, .node = split_node(&grid->segment, request->part.address), .dict = request};
-    return (struct submission){.kind = WIRE_OP_EXECUTE_STEPS, .address = request->part.address, .length = request->part.length, .dict = request};
+        return (struct submission){
+            .kind = WIRE_OP_DICT_GET, .node = split_node(&grid->segment, request->part.address), .dict = request};
+    return (struct submission){.kind = WIRE_OP_EXECUTE_STEPS,
+                               .address = request->part.address,
+                               .length = request->part.length,
+                               .dict = request};
 }
 
-/** Submits a request if that needs neither memory nor a new connection or session. Otherwise returns false, having done nothing. */
-static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_request *request, bool is_get, uint32_t timeout_ms, mcomp_callback callback)
+/** Submits a request if that needs neither memory nor a new connection or session. Otherwise returns false, having done
+ *  nothing. */
+static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_request *request, bool is_get,
+                                     uint32_t timeout_ms, mcomp_callback callback)
 {
     struct conn *conn = dict_request_find_conn(queue, request);
     struct lane *lane = NULL;
@@ -236,8 +247,8 @@ static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_requ
 }
 
 /** Submits a request, whose completion calls `callback` with the request. Frees the request on failure. */
-static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback,
-                                        struct mcomp_error *error)
+static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms,
+                                        mcomp_callback callback, struct mcomp_error *error)
 {
     if (try_submit(queue, request, request->is_get, timeout_ms, callback))
         return MCOMP_OK;
@@ -252,11 +263,13 @@ static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_r
 
 static enum mcomp_status report_stale(const struct dict_request *request, bool full, struct mcomp_error *error)
 {
-    static const char *const kinds[][2] = {[LOCATION_DICT] = {"dictionary", "dict"}, [LOCATION_JOBS] = {"queue", "jobs"}, [LOCATION_LOG] = {"log", "log"}};
+    static const char *const kinds[][2] = {
+        [LOCATION_DICT] = {"dictionary", "dict"}, [LOCATION_JOBS] = {"queue", "jobs"}, [LOCATION_LOG] = {"log", "log"}};
     const enum location_kind kind = request->location->kind;
     location_mark_stale(request->location, &request->part, full);
-    return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the %s %s; nothing was done: call mcomp_%s_refresh(), and repeat the call",
-                     kinds[kind][0], full ? "is full" : "was dropped, or is longer now", kinds[kind][1]);
+    return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
+                     "the %s %s; nothing was done: call mcomp_%s_refresh(), and repeat the call", kinds[kind][0],
+                     full ? "is full" : "was dropped, or is longer now", kinds[kind][1]);
 }
 
 static enum mcomp_status explain_refusal(const struct dict_request *request, struct mcomp_error *error)
@@ -265,13 +278,15 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_PRESENT:
         return error_set(error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE, "the key is there already");
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
-        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such %s", request->is_job ? "job" : "key");
+        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such %s",
+                         request->is_job ? "job" : "key");
     case MCOMP__V1__REFUSAL__REFUSAL_VERSION:
         return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the key has another version; nothing was changed");
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_TAKEN:
         if (request->is_job && request->jobs.is_taken)
             *request->jobs.is_taken = true;
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "a worker has the job, so it cannot be cancelled now");
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                         "a worker has the job, so it cannot be cancelled now");
     case MCOMP__V1__REFUSAL__REFUSAL_FULL:
         return report_stale(request, true, error);
     case MCOMP__V1__REFUSAL__REFUSAL_NO_JOB:
@@ -279,31 +294,39 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
             *request->jobs.none = true;
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no job that can be taken now");
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST:
-        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "the job is done, was given back, or was given to another worker after its lease");
+        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE,
+                         "the job is done, was given back, or was given to another worker after its lease");
     case MCOMP__V1__REFUSAL__REFUSAL_TYPE:
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, request->outputs.allowance ?
-                         "the value under this key does not belong to a limiter; nothing was changed" :
-                         "the value is not a number of this type; nothing was changed: an integer is added to an integer, and 1.0 to 1.5");
+        return error_set(
+            error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+            request->outputs.allowance
+                ? "the value under this key does not belong to a limiter; nothing was changed"
+                : "the value is not a number of this type; nothing was changed: an integer is added to an integer, and 1.0 to 1.5");
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the sum does not fit into 64 bits; nothing was changed");
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "the sum does not fit into 64 bits; nothing was changed");
     default:
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "the node refused it for reason %d; nothing was changed", request->refusal);
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                         "the node refused it for reason %d; nothing was changed", request->refusal);
     }
 }
 
 /** Translates the outcome of a request into the status and error for the user. */
-static enum mcomp_status translate_status(const struct dict_request *request, enum mcomp_status status, struct mcomp_error *error)
+static enum mcomp_status translate_status(const struct dict_request *request, enum mcomp_status status,
+                                          struct mcomp_error *error)
 {
     if (status == MCOMP_OK && request->outputs.must_find && !request->found)
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
     if (status == MCOMP_OK && request->out_of_memory)
-        return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was done, but there is no memory for the value");
+        return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE,
+                         "it was done, but there is no memory for the value");
     if (status != MCOMP_OK && request->refusal)
         return explain_refusal(request, error);
     return status == MCOMP_NOT_FOUND ? report_stale(request, false, error) : status;
 }
 
-enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, uint32_t timeout_ms,
+                                 struct mcomp_error *error)
 {
     struct submission submission = build_submission(grid, request);
     enum mcomp_status status = translate_status(request, call_sync(grid, &submission, timeout_ms, NULL, error), error);
@@ -312,8 +335,8 @@ enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *reques
 }
 
 /** Tries a get by direct read. Returns false if a request is needed. */
-static bool try_direct_get(struct mcomp *grid, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
-                           enum mcomp_status *status, struct mcomp_error *error)
+static bool try_direct_get(struct mcomp *grid, struct structure_location *location, const struct wire_step *step,
+                           const struct dict_outputs *outputs, enum mcomp_status *status, struct mcomp_error *error)
 {
     const struct wire_part part = location_part_for_key(location, step->key, step->key_bytes);
     struct direct_entry entry;
@@ -323,8 +346,8 @@ static bool try_direct_get(struct mcomp *grid, struct structure_location *locati
     return !entry.found || !outputs->value || dict_copy_value(&entry.value, outputs->value);
 }
 
-enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs,
-                                    uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_location *location, struct wire_step *step,
+                                    const struct dict_outputs *outputs, uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status;
     bool needs_only_value = step->kind == WIRE_STEP_GET && !outputs->version && !outputs->left_ms;
@@ -347,12 +370,14 @@ static inline void complete_request(struct dict_request *request, const struct m
 }
 
 /* Not inlined, so that a success needs no stack frame for the error. */
-static __attribute__((noinline)) void fail_request(struct dict_request *request, const struct mcomp_completion *completion)
+static __attribute__((noinline)) void fail_request(struct dict_request *request,
+                                                   const struct mcomp_completion *completion)
 {
     struct mcomp_error error;
     if (completion->error)
         error = *completion->error;
-    const struct mcomp_completion result = {.status = translate_status(request, completion->status, &error), .error = &error};
+    const struct mcomp_completion result = {.status = translate_status(request, completion->status, &error),
+                                            .error = &error};
     complete_request(request, &result);
 }
 
@@ -370,7 +395,8 @@ const void *dict_caller_arg(mcomp_callback callback, const void *arg)
     return callback == on_request_done ? ((const struct dict_request *)arg)->arg : arg;
 }
 
-static __attribute__((noinline)) enum mcomp_status check_and_submit(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms,
+static __attribute__((noinline)) enum mcomp_status check_and_submit(struct mcomp_queue *queue,
+                                                                    struct dict_request *request, uint32_t timeout_ms,
                                                                     struct mcomp_error *error)
 {
     enum mcomp_status status = location_check_grid(request->location, queue->grid, error);
@@ -380,8 +406,9 @@ static __attribute__((noinline)) enum mcomp_status check_and_submit(struct mcomp
     return status;
 }
 
-static ALWAYS_INLINE enum mcomp_status send_async(struct mcomp_queue *queue, struct dict_request *request, bool is_get, uint32_t timeout_ms,
-                                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
+static ALWAYS_INLINE enum mcomp_status send_async(struct mcomp_queue *queue, struct dict_request *request, bool is_get,
+                                                  uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                                  struct mcomp_error *error)
 {
     request->callback = callback;
     request->arg = arg;
@@ -390,14 +417,15 @@ static ALWAYS_INLINE enum mcomp_status send_async(struct mcomp_queue *queue, str
     return check_and_submit(queue, request, timeout_ms, error);
 }
 
-enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                  struct mcomp_error *error)
+enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, uint32_t timeout_ms,
+                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     return send_async(queue, request, request->is_get, timeout_ms, callback, arg, error);
 }
 
-enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs,
-                                     uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location,
+                                     struct wire_step *step, const struct dict_outputs *outputs, uint32_t timeout_ms,
+                                     mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct dict_request *request = build_request(queue, location, step);
     if (!request)
@@ -406,8 +434,9 @@ enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure
     return send_async(queue, request, request->is_get, timeout_ms, callback, arg, error);
 }
 
-enum mcomp_status dict_get_async(struct mcomp_queue *queue, struct structure_location *location, const void *key, size_t key_bytes, struct mcomp_value *value,
-                                 uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status dict_get_async(struct mcomp_queue *queue, struct structure_location *location, const void *key,
+                                 size_t key_bytes, struct mcomp_value *value, uint32_t timeout_ms,
+                                 mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct dict_request *request = build_get(queue, location, key, key_bytes);
     if (!request)
@@ -420,7 +449,8 @@ enum mcomp_status dict_get_async(struct mcomp_queue *queue, struct structure_loc
 static void on_submitted_request_done(void *arg, const struct mcomp_completion *completion)
 {
     struct dict_request *request = arg;
-    struct dict_completion done = {.error = completion->error, .result = &request->result, .refusal = completion->error ? request->refusal : 0};
+    struct dict_completion done = {
+        .error = completion->error, .result = &request->result, .refusal = completion->error ? request->refusal : 0};
     struct mcomp_error error;
     bool is_full = done.refusal == (int)MCOMP__V1__REFUSAL__REFUSAL_FULL;
     done.is_stale = is_full || completion->status == MCOMP_NOT_FOUND;
@@ -435,8 +465,8 @@ static void on_submitted_request_done(void *arg, const struct mcomp_completion *
     free_request(request);
 }
 
-enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, uint32_t timeout_ms,
-                              dict_callback *callback, void *arg, struct mcomp_error *error)
+enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step,
+                              uint32_t timeout_ms, dict_callback *callback, void *arg, struct mcomp_error *error)
 {
     struct dict_request *request = build_request(queue, location, step);
     if (!request)
@@ -468,12 +498,18 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
     if (jobs && jobs->options)
         opened->opening->found_attempts = jobs->options->attempts;
     if (log)
-        opened->opening->log = (struct mcomp_log_state){log->first, log->next - 1, log->first_ms, log->used_bytes, log->room_bytes};
+        opened->opening->log =
+            (struct mcomp_log_state){log->first, log->next - 1, log->first_ms, log->used_bytes, log->room_bytes};
     if (state && state->options)
         opened->opening->found_range = (struct hash_range){state->options->hash_first, state->options->hash_last};
     if (state)
-        opened->opening->state = (struct mcomp_dict_state){state->options && state->options->cache, state->entries, state->used_bytes, state->room_bytes,
-                                                           state->dropped, state->options && state->options->parts ? state->options->parts : 1};
+        opened->opening->state =
+            (struct mcomp_dict_state){state->options && state->options->cache,
+                                      state->entries,
+                                      state->used_bytes,
+                                      state->room_bytes,
+                                      state->dropped,
+                                      state->options && state->options->parts ? state->options->parts : 1};
     return true;
 }
 
@@ -486,7 +522,8 @@ Mcomp__V1__Part dict_part_to_message(const struct wire_part *part)
     return message;
 }
 
-enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args,
+                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
@@ -507,7 +544,8 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     open.expected_bytes = args->create ? args->expected_bytes : 0;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = args->region_epoch;
-    struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
+    struct submission submission = {
+        .kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
     enum mcomp_status status = call_sync(grid, &submission, timeout_ms, NULL, error);
     part->id = opened.id;
     return status;
@@ -532,7 +570,8 @@ static bool has_bytes(enum wire_value_type type)
 
 struct wire_value dict_value_from_message(const Mcomp__V1__Value *value)
 {
-    struct wire_value found = {.type = value ? (enum wire_value_type)value->value_case : WIRE_VALUE_NONE}; /* the type values equal the field numbers */
+    /* the type values equal the field numbers */
+    struct wire_value found = {.type = value ? (enum wire_value_type)value->value_case : WIRE_VALUE_NONE};
     if (has_bytes(found.type)) {
         found.data = value->data.data; /* data, text and json share one union member */
         found.bytes = value->data.len;
@@ -546,7 +585,10 @@ struct wire_value dict_value_from_message(const Mcomp__V1__Value *value)
 
 void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *value, char **at)
 {
-    *to = (struct mcomp_value){.type = (enum mcomp_value_type)value->type, .integer = value->integer, .real = value->real, .bytes = value->bytes};
+    *to = (struct mcomp_value){.type = (enum mcomp_value_type)value->type,
+                               .integer = value->integer,
+                               .real = value->real,
+                               .bytes = value->bytes};
     if (has_bytes(value->type))
         to->data = dict_append_bytes(at, value->data, value->bytes);
 }

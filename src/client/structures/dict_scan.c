@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Operations on all entries of a dictionary: scanning and clearing. Both go through the hash ranges in order, so they survive splits and migrations. */
+/** Operations on all entries of a dictionary: scanning and clearing. Both go through the hash ranges in order, so they
+ *  survive splits and migrations. */
 #include "client/structures/dict_scan.h"
 
 #include <stdlib.h>
@@ -31,7 +32,9 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
         const struct wire_value value = dict_value_from_message(entry->value);
         struct mcomp_dict_entry *to = &(*page)->entries[i].entry;
         (*page)->entries[i].version = entry->version;
-        *to = (struct mcomp_dict_entry){.key = dict_append_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
+        *to = (struct mcomp_dict_entry){.key = dict_append_bytes(&at, entry->key.data, entry->key.len),
+                                        .key_bytes = entry->key.len,
+                                        .left_ms = entry->left_ms};
         dict_copy_value_to_buffer(&to->value, &value, &at);
     }
     return true;
@@ -44,18 +47,21 @@ void dict_scan_init(struct dict_scan *scan, struct mcomp_key prefix, bool only_k
     struct err err;
     scan->prefix = prefix;
     scan->only_keys = only_keys;
-    scan->count = prefix.bytes == 0 || dict_check_key_length(prefix.bytes, &err) == MCOMP_OK; /* otherwise no key is that long */
+    /* otherwise no key is that long */
+    scan->count = prefix.bytes == 0 || dict_check_key_length(prefix.bytes, &err) == MCOMP_OK;
     scan->ranges[0] = (struct scan_range){.range = {0, UINT32_MAX}};
 }
 
 /** Cuts the top range at the end of the part that owns its first hash, and builds the request for that part. */
-static enum mcomp_status prepare_request(struct mcomp_dict *dict, struct dict_scan *scan, struct submission *submission, struct mcomp_error *error)
+static enum mcomp_status prepare_request(struct mcomp_dict *dict, struct dict_scan *scan, struct submission *submission,
+                                         struct mcomp_error *error)
 {
     struct scan_range *top = &scan->ranges[scan->count - 1];
     scan->part = location_find_part(&dict->location, top->range.first);
     if (scan->part.range.last < top->range.last) {
         if (scan->count == SCAN_RANGES_MAX)
-            return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the dictionary was replaced again and again during the scan: start over");
+            return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
+                             "the dictionary was replaced again and again during the scan: start over");
         scan->ranges[scan->count++] = (struct scan_range){{top->range.first, scan->part.range.last}, top->from};
         top->range.first = scan->part.range.last + 1;
     }
@@ -67,12 +73,14 @@ static enum mcomp_status prepare_request(struct mcomp_dict *dict, struct dict_sc
     scan->message.prefix = (ProtobufCBinaryData){scan->prefix.bytes, (uint8_t *)(uintptr_t)scan->prefix.data};
     scan->page = NULL;
     scan->query = query_create(WIRE_OP_DICT_SCAN, &scan->message, handle_page, &scan->page);
-    *submission = (struct submission){.kind = WIRE_OP_DICT_SCAN, .node = split_node(&dict->grid->segment, scan->part.part.address), .query = &scan->query};
+    *submission = (struct submission){.kind = WIRE_OP_DICT_SCAN,
+                                      .node = split_node(&dict->grid->segment, scan->part.part.address),
+                                      .query = &scan->query};
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_scan_submit(struct mcomp_queue *queue, struct mcomp_dict *dict, struct dict_scan *scan, uint32_t timeout_ms, mcomp_callback callback,
-                                   void *arg, struct mcomp_error *error)
+enum mcomp_status dict_scan_submit(struct mcomp_queue *queue, struct mcomp_dict *dict, struct dict_scan *scan,
+                                   uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct submission submission;
     enum mcomp_status status = prepare_request(dict, scan, &submission, error);
@@ -82,7 +90,8 @@ enum mcomp_status dict_scan_submit(struct mcomp_queue *queue, struct mcomp_dict 
 /** Checks the prefix again, because servers of version 0.3 ignore it. */
 static bool has_prefix(const struct mcomp_dict_entry *entry, const struct mcomp_key *prefix)
 {
-    return prefix->bytes == 0 || (entry->key_bytes >= prefix->bytes && memcmp(entry->key, prefix->data, prefix->bytes) == 0);
+    return prefix->bytes == 0 ||
+           (entry->key_bytes >= prefix->bytes && memcmp(entry->key, prefix->data, prefix->bytes) == 0);
 }
 
 struct dict_page *dict_scan_take_page(struct mcomp_dict *dict, struct dict_scan *scan, enum mcomp_status status)
@@ -97,7 +106,8 @@ struct dict_page *dict_scan_take_page(struct mcomp_dict *dict, struct dict_scan 
     size_t count = 0;
     for (size_t i = 0; i < page->count; i++) {
         const struct mcomp_dict_entry *entry = &page->entries[i].entry;
-        if (has_prefix(entry, &scan->prefix) && (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes))))
+        if (has_prefix(entry, &scan->prefix) &&
+            (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes))))
             page->entries[count++] = page->entries[i];
     }
     page->count = count;
@@ -112,7 +122,8 @@ uint64_t dict_scan_seed(const struct dict_scan *scan)
 }
 
 /** Reads the next page, following the dictionary if it has moved or was split. On OK, the caller frees *page. */
-static enum mcomp_status read_page(struct mcomp_dict *dict, struct dict_scan *scan, struct dict_page **page, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status read_page(struct mcomp_dict *dict, struct dict_scan *scan, struct dict_page **page,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     struct open_part_args args = {0};
@@ -131,8 +142,9 @@ static enum mcomp_status read_page(struct mcomp_dict *dict, struct dict_scan *sc
     }
 }
 
-enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *prefix, size_t prefix_bytes, int only_keys, mcomp_dict_visitor visitor, void *arg,
-                                         uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *prefix, size_t prefix_bytes,
+                                         int only_keys, mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms,
+                                         struct mcomp_error *error)
 {
     struct dict_scan scan;
     dict_scan_init(&scan, (struct mcomp_key){prefix, prefix_bytes}, only_keys);
@@ -148,8 +160,8 @@ enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *pr
     return MCOMP_OK;
 }
 
-enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     return mcomp_dict_scan_prefix(dict, NULL, 0, only_keys, visitor, arg, timeout_ms, error);
 }
@@ -166,7 +178,8 @@ struct removal {
 static int remove_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct removal *removal = arg;
-    enum mcomp_status status = mcomp_dict_remove(removal->dict, entry->key, entry->key_bytes, NULL, removal->timeout_ms, removal->error);
+    enum mcomp_status status =
+        mcomp_dict_remove(removal->dict, entry->key, entry->key_bytes, NULL, removal->timeout_ms, removal->error);
     removal->status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
     return removal->status != MCOMP_OK;
 }
@@ -185,7 +198,8 @@ enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms,
     for (uint64_t hash = 0; hash <= UINT32_MAX && status == MCOMP_OK;) {
         const struct part_location part = location_find_part(&dict->location, (uint32_t)hash);
         struct wire_step step = {.kind = WIRE_STEP_CLEAR, .part = part.part};
-        status = dict_execute_sync(dict->grid, &dict->location, &step, &(struct dict_outputs){0}, region_io_remaining_ms(deadline_ns), error);
+        status = dict_execute_sync(dict->grid, &dict->location, &step, &(struct dict_outputs){0},
+                                   region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_OK)
             hash = (uint64_t)part.range.last + 1;
         else if (status == MCOMP_ABORTED && dict_has_moved(dict, &part.part))

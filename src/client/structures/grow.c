@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Grows a dictionary or job queue. When a node reports that a part is full, the client enlarges that part's region and looks the structure up
- *  again. A node that migrates reports this only if the part is already longer, or if it has found no space; the attempt then yields the reason. */
+/** Grows a dictionary or job queue. When a node reports that a part is full, the client enlarges that part's region and
+ *  looks the structure up again. A node that migrates reports this only if the part is already longer, or if it has
+ *  found no space; the attempt then yields the reason. */
 #include <string.h>
 
 #include "base/units.h"
@@ -9,7 +10,8 @@
 #include "client/structures/open.h"
 
 /** Enlarges the region of a part that was full at `length`, unless another client has already done so. */
-static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t number, uint64_t length, uint64_t deadline_ns, struct mcomp_error *error)
+static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t number, uint64_t length,
+                                   uint64_t deadline_ns, struct mcomp_error *error)
 {
     const struct region_call call = {.error = error};
     char size[UNITS_TEXT_BYTES], name[MCOMP_REGION_NAME_BYTES];
@@ -18,7 +20,8 @@ static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t numbe
     struct err err;
     if (region_format_part_name(dict->region, number, name, &err) != MCOMP_OK)
         return region_set_error(&call, &err);
-    if (mcomp_region_grow(dict->grid, name, dict_grown_length(length), region_io_remaining_ms(deadline_ns), &grow_error) == MCOMP_OK)
+    if (mcomp_region_grow(dict->grid, name, dict_grown_length(length), region_io_remaining_ms(deadline_ns),
+                          &grow_error) == MCOMP_OK)
         return MCOMP_OK;
     enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_remaining_ms(deadline_ns), error);
     if (status != MCOMP_OK)
@@ -28,8 +31,9 @@ static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t numbe
     if (now != length)
         return MCOMP_OK;
     bool is_transient = grow_error.status == MCOMP_DEADLINE_EXCEEDED || grow_error.status == MCOMP_UNAVAILABLE;
-    (void)err_set(&err, is_transient ? grow_error.status : MCOMP_RESOURCE_EXHAUSTED, "%s is full, and its region %s of %s cannot grow: %.300s",
-                  strchr(dict->region, '/') + 1, name, units_format_bytes(length, size), grow_error.text);
+    (void)err_set(&err, is_transient ? grow_error.status : MCOMP_RESOURCE_EXHAUSTED,
+                  "%s is full, and its region %s of %s cannot grow: %.300s", strchr(dict->region, '/') + 1, name,
+                  units_format_bytes(length, size), grow_error.text);
     return region_set_error(&call, &err);
 }
 

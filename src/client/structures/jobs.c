@@ -22,8 +22,8 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- opening ---- */
 
-enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options, struct mcomp_jobs **jobs,
-                                  uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
+                                  struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_jobs_options defaults = {0};
     struct err err;
@@ -63,7 +63,9 @@ enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_m
 
 enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
 {
-    struct mcomp_dict probe = {.grid = jobs->structure.grid, .location = {.kind = LOCATION_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER}, .must_exist = true};
+    struct mcomp_dict probe = {.grid = jobs->structure.grid,
+                               .location = {.kind = LOCATION_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER},
+                               .must_exist = true};
     struct open_part_args args = {0};
     struct mcomp_error error;
     memcpy(probe.region, jobs->structure.region, sizeof probe.region);
@@ -71,7 +73,8 @@ enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
     return status == MCOMP_OK ? mcomp_jobs_refresh(jobs, timeout_ms, &error) : status;
 }
 
-enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_counts *counts, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_counts *counts, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     struct open_part_args args = {.count = true};
     enum mcomp_status status = structure_locate(&jobs->structure, &args, timeout_ms, error);
@@ -83,7 +86,8 @@ enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_co
 
 static struct jobs_step build_put_step(const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number)
 {
-    return (struct jobs_step){.kind = JOBS_PUT, .value = dict_value_to_wire(value), .delay_ms = delay_ms, .results.number = number};
+    return (struct jobs_step){
+        .kind = JOBS_PUT, .value = dict_value_to_wire(value), .delay_ms = delay_ms, .results.number = number};
 }
 
 static struct jobs_step build_take_step(uint32_t lease_ms, struct mcomp_job *job)
@@ -118,8 +122,8 @@ static struct jobs_step build_failure_step(const struct mcomp_job *job, uint64_t
     return step;
 }
 
-static struct jobs_step build_put_unique_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number,
-                                              int *added)
+static struct jobs_step build_put_unique_step(const void *key, size_t key_bytes, const struct mcomp_value *value,
+                                              uint64_t delay_ms, uint64_t *number, int *added)
 {
     struct jobs_step step = build_put_step(value, delay_ms, number);
     step.kind = JOBS_PUT_UNIQUE;
@@ -133,7 +137,8 @@ enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error)
     struct err err;
     if (key_bytes > 0 && key_bytes <= MCOMP_JOB_KEY_MAX)
         return MCOMP_OK;
-    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the job's key has %zu bytes: use 1 to %u", key_bytes, MCOMP_JOB_KEY_MAX);
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the job's key has %zu bytes: use 1 to %u", key_bytes,
+                  MCOMP_JOB_KEY_MAX);
     return set_error(error, &err);
 }
 
@@ -142,7 +147,8 @@ void jobs_allow_malformed(struct mcomp_jobs *jobs)
     dict_allow_malformed(&jobs->structure);
 }
 
-static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct jobs_step *step, struct mcomp_error *error)
+static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct jobs_step *step,
+                                    struct mcomp_error *error)
 {
     struct err err;
     bool is_put = step->kind == JOBS_PUT || step->kind == JOBS_PUT_UNIQUE;
@@ -151,9 +157,11 @@ static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct 
     return step->kind == JOBS_PUT_UNIQUE ? jobs_check_key(step->key.bytes, error) : MCOMP_OK;
 }
 
-/** Executes a step and waits for it, looking the queue up again if it has moved. Waits for a job, or for an unavailable node, until `until_ns`, which
- *  may be 0. The request timeout also extends that far, because a take that timed out during an outage might have obtained a job. */
-static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step step, uint64_t until_ns, uint32_t timeout_ms, struct mcomp_error *error)
+/** Executes a step and waits for it, looking the queue up again if it has moved. Waits for a job, or for an unavailable
+ *  node, until `until_ns`, which may be 0. The request timeout also extends that far, because a take that timed out
+ *  during an outage might have obtained a job. */
+static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step step, uint64_t until_ns,
+                                      uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = jobs->structure.grid;
     enum mcomp_status status = check_step(jobs, &step, error);
@@ -165,14 +173,16 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
         step.results.none = &none;
         step.wait_ms = step.kind == JOBS_TAKE ? long_wait_next_request_ms(until_ns) : 0;
         if (until_ns > 0)
-            deadline_ns = region_io_deadline_ns(grid, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
+            deadline_ns = region_io_deadline_ns(
+                grid, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
         status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->structure, &step.part)) {
             status = mcomp_jobs_refresh(jobs, region_io_remaining_ms(deadline_ns), error);
             if (status == MCOMP_OK)
                 continue;
         }
-        bool is_repeated = none ? clock_mono_ns() < until_ns : long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns);
+        bool is_repeated =
+            none ? clock_mono_ns() < until_ns : long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns);
         if (!is_repeated)
             return status;
     }
@@ -182,36 +192,45 @@ enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *
 {
     struct jobs_step step = is_done ? build_job_step(JOBS_DONE, job) : build_retry_step(job, 0, 1);
     struct mcomp_error error;
-    enum mcomp_status status = jobs_execute_sync(jobs->structure.grid, &jobs->structure.location, &step, timeout_ms, &error);
+    enum mcomp_status status =
+        jobs_execute_sync(jobs->structure.grid, &jobs->structure.location, &step, timeout_ms, &error);
     if (status != MCOMP_ABORTED)
         return status;
     status = jobs_relocate(jobs, timeout_ms);
-    return status == MCOMP_OK ? jobs_execute_sync(jobs->structure.grid, &jobs->structure.location, &step, timeout_ms, &error) : status;
+    return status == MCOMP_OK
+               ? jobs_execute_sync(jobs->structure.grid, &jobs->structure.location, &step, timeout_ms, &error)
+               : status;
 }
 
-static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct jobs_step step, uint32_t timeout_ms, mcomp_callback callback,
-                                  void *arg, struct mcomp_error *error)
+static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct jobs_step step,
+                                       uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                       struct mcomp_error *error)
 {
     enum mcomp_status status = check_step(jobs, &step, error);
-    return status == MCOMP_OK ? jobs_execute_async(queue, &jobs->structure.location, &step, timeout_ms, callback, arg, error) : status;
+    return status == MCOMP_OK
+               ? jobs_execute_async(queue, &jobs->structure.location, &step, timeout_ms, callback, arg, error)
+               : status;
 }
 
 /* ---- blocking calls ---- */
 
-enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number,
+                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     return execute_sync(jobs, build_put_step(&value, delay_ms, number), 0, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t delay_ms,
-                                        uint64_t *number, int *added, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
+                                        struct mcomp_value value, uint64_t delay_ms, uint64_t *number, int *added,
+                                        uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return execute_sync(jobs, build_put_unique_step(key, key_bytes, &value, delay_ms, number, added), 0, timeout_ms, error);
+    return execute_sync(jobs, build_put_unique_step(key, key_bytes, &value, delay_ms, number, added), 0, timeout_ms,
+                        error);
 }
 
-enum mcomp_status mcomp_jobs_put_periodic(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t period_ms,
-                                          uint64_t *number, int *added, uint64_t *next_ms, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_put_periodic(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
+                                          struct mcomp_value value, uint64_t period_ms, uint64_t *number, int *added,
+                                          uint64_t *next_ms, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct jobs_step step = build_put_unique_step(key, key_bytes, &value, 0, number, added);
     struct err err;
@@ -223,18 +242,23 @@ enum mcomp_status mcomp_jobs_put_periodic(struct mcomp_jobs *jobs, const void *k
     return set_error(error, &err);
 }
 
-enum mcomp_status mcomp_jobs_cancel(struct mcomp_jobs *jobs, uint64_t number, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_cancel(struct mcomp_jobs *jobs, uint64_t number, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
     return execute_sync(jobs, (struct jobs_step){.kind = JOBS_CANCEL, .number = number}, 0, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_cancel_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_cancel_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
+                                           uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = jobs_check_key(key_bytes, error);
-    return status == MCOMP_OK ? execute_sync(jobs, (struct jobs_step){.kind = JOBS_CANCEL, .key = {key, key_bytes}}, 0, timeout_ms, error) : status;
+    return status == MCOMP_OK ? execute_sync(jobs, (struct jobs_step){.kind = JOBS_CANCEL, .key = {key, key_bytes}}, 0,
+                                             timeout_ms, error)
+                              : status;
 }
 
-enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, struct mcomp_error *error)
+enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
+                                     struct mcomp_error *error)
 {
     struct err err;
     if (lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
@@ -243,8 +267,8 @@ enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp
     return set_error(error, &err);
 }
 
-enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = lease_renewer_prepare(&jobs->renewer, job, error);
     if (status == MCOMP_OK)
@@ -252,7 +276,8 @@ enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     return status == MCOMP_OK ? jobs_start_renewal(jobs, job, lease_ms, error) : status;
 }
 
-enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = execute_sync(jobs, build_keep_step(job, lease_ms), 0, timeout_ms, error);
     if (status == MCOMP_OK)
@@ -261,7 +286,8 @@ enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_jo
 }
 
 /** Completes or retries a job. If the outcome is unknown, its lease keeps being renewed. */
-static enum mcomp_status finish_job(struct mcomp_jobs *jobs, const struct mcomp_job *job, struct jobs_step step, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status finish_job(struct mcomp_jobs *jobs, const struct mcomp_job *job, struct jobs_step step,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = execute_sync(jobs, step, 0, timeout_ms, error);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
@@ -271,34 +297,35 @@ static enum mcomp_status finish_job(struct mcomp_jobs *jobs, const struct mcomp_
     return status;
 }
 
-enum mcomp_status mcomp_jobs_done(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_done(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t timeout_ms,
+                                  struct mcomp_error *error)
 {
     return finish_job(jobs, job, build_job_step(JOBS_DONE, job), timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
     return finish_job(jobs, job, build_retry_step(job, delay_ms, unused), timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, const char *reason, uint32_t timeout_ms,
-                                              struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
+                                              const char *reason, uint32_t timeout_ms, struct mcomp_error *error)
 {
     return finish_job(jobs, job, build_failure_step(job, delay_ms, reason), timeout_ms, error);
 }
 
 /** Replaces the finished *job with the newly taken one, and starts renewing its lease. */
-static enum mcomp_status adopt_next_job(struct mcomp_jobs *jobs, const struct mcomp_job *next, uint32_t lease_ms, struct mcomp_job *job,
-                                        struct mcomp_error *error)
+static enum mcomp_status adopt_next_job(struct mcomp_jobs *jobs, const struct mcomp_job *next, uint32_t lease_ms,
+                                        struct mcomp_job *job, struct mcomp_error *error)
 {
     mcomp_value_free(&job->value);
     *job = *next;
     return jobs_start_renewal(jobs, job, lease_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = jobs->structure.grid;
     struct mcomp_job next = {0};
@@ -310,11 +337,13 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct jobs_step steps[2] = {build_job_step(JOBS_DONE, job), build_take_step(lease_ms, &next)};
     steps[1].results.none = &none;
     steps[1].wait_ms = long_wait_next_request_ms(until_ns);
-    jobs_execute_all(grid, &jobs->structure.location, steps, outcomes, 2, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
+    jobs_execute_all(grid, &jobs->structure.location, steps, outcomes, 2,
+                     long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
     bool has_moved = outcomes[0].status == MCOMP_ABORTED;
     if (has_moved || (long_wait_is_outage(outcomes[0].status) && long_wait_pause_for_retry(until_ns)))
         outcomes[0].status = execute_sync(jobs, steps[0], until_ns, timeout_ms, &outcomes[0].error);
-    if (outcomes[0].status != MCOMP_OK && outcomes[0].status != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so put the new one back into the queue */
+    /* the caller keeps the old job, so put the new one back into the queue */
+    if (outcomes[0].status != MCOMP_OK && outcomes[0].status != MCOMP_NOT_FOUND) {
         lease_renewer_set_done(&jobs->renewer, job, true);
         if (outcomes[1].status == MCOMP_OK)
             (void)execute_sync(jobs, build_retry_step(&next, 0, 1), 0, timeout_ms, NULL);
@@ -337,71 +366,82 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
 
 /* ---- asynchronous calls ---- */
 
-enum mcomp_status mcomp_queue_jobs_put(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number,
-                                       uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_jobs_put(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct mcomp_value value,
+                                       uint64_t delay_ms, uint64_t *number, uint32_t timeout_ms,
+                                       mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     return execute_async(queue, jobs, build_put_step(&value, delay_ms, number), timeout_ms, callback, arg, error);
 }
 
-enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job,
-                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_jobs *jobs, uint32_t wait_ms,
+                                        uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
+                                        mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct jobs_step step = build_take_step(lease_ms, job);
     step.wait_ms = wait_ms < WAIT_MS_MAX ? wait_ms : WAIT_MS_MAX;
-    return execute_async(queue, jobs, step, long_wait_extend_timeout(jobs->structure.grid, timeout_ms, step.wait_ms), callback, arg, error);
+    return execute_async(queue, jobs, step, long_wait_extend_timeout(jobs->structure.grid, timeout_ms, step.wait_ms),
+                         callback, arg, error);
 }
 
-enum mcomp_status mcomp_queue_jobs_keep(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
-                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_jobs_keep(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                        uint32_t lease_ms, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                        struct mcomp_error *error)
 {
     return execute_async(queue, jobs, build_keep_step(job, lease_ms), timeout_ms, callback, arg, error);
 }
 
-enum mcomp_status mcomp_queue_jobs_done(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t timeout_ms,
-                                        mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_jobs_done(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                        uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                        struct mcomp_error *error)
 {
     return execute_async(queue, jobs, build_job_step(JOBS_DONE, job), timeout_ms, callback, arg, error);
 }
 
-enum mcomp_status mcomp_queue_jobs_retry(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused,
-                                         uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_jobs_retry(struct mcomp_queue *queue, struct mcomp_jobs *jobs,
+                                         const struct mcomp_job *job, uint64_t delay_ms, int unused,
+                                         uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                         struct mcomp_error *error)
 {
     return execute_async(queue, jobs, build_retry_step(job, delay_ms, unused), timeout_ms, callback, arg, error);
 }
 
 /* ---- calls within a transaction ---- */
 
-static enum mcomp_status add_to_txn(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct jobs_step step, struct mcomp_error *error)
+static enum mcomp_status add_to_txn(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct jobs_step step,
+                                    struct mcomp_error *error)
 {
     enum mcomp_status status = check_step(jobs, &step, error);
     return status == MCOMP_OK ? jobs_add_to_txn(txn, &jobs->structure.location, &step, error) : status;
 }
 
-enum mcomp_status mcomp_txn_jobs_put(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number,
-                                     struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_put(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct mcomp_value value,
+                                     uint64_t delay_ms, uint64_t *number, struct mcomp_error *error)
 {
     return add_to_txn(txn, jobs, build_put_step(&value, delay_ms, number), error);
 }
 
-enum mcomp_status mcomp_txn_jobs_done(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_done(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                      struct mcomp_error *error)
 {
     return add_to_txn(txn, jobs, build_job_step(JOBS_DONE, job), error);
 }
 
-enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
-                                       struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                       uint64_t delay_ms, struct mcomp_error *error)
 {
     return add_to_txn(txn, jobs, build_retry_step(job, delay_ms, 0), error);
 }
 
-enum mcomp_status mcomp_txn_jobs_retry_with_error(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
-                                                  const char *reason, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_retry_with_error(struct mcomp_txn *txn, struct mcomp_jobs *jobs,
+                                                  const struct mcomp_job *job, uint64_t delay_ms, const char *reason,
+                                                  struct mcomp_error *error)
 {
     return add_to_txn(txn, jobs, build_failure_step(job, delay_ms, reason), error);
 }
 
-enum mcomp_status mcomp_txn_jobs_put_unique(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value,
-                                            uint64_t delay_ms, uint64_t *number, int *added, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_put_unique(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const void *key,
+                                            size_t key_bytes, struct mcomp_value value, uint64_t delay_ms,
+                                            uint64_t *number, int *added, struct mcomp_error *error)
 {
     return add_to_txn(txn, jobs, build_put_unique_step(key, key_bytes, &value, delay_ms, number, added), error);
 }

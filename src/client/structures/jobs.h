@@ -14,7 +14,9 @@ struct mcomp_jobs {
 /** Checks the length of a job's key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error);
 
-/** Starts renewing the lease of a job that was just taken, after lease_renewer_prepare(). `lease_ms` may be 0 for the default. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, struct mcomp_error *error);
+/** Starts renewing the lease of a job that was just taken, after lease_renewer_prepare(). `lease_ms` may be 0 for the
+ *  default. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
+                                                struct mcomp_error *error);
 
 #endif

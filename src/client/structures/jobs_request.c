@@ -34,7 +34,10 @@ static void copy_fields(struct mcomp_job *to, const struct wire_job *job)
 
 void jobs_copy_fields(struct mcomp_job *to, const Mcomp__V1__Job *job)
 {
-    copy_fields(to, &(struct wire_job){.number = job->number, .token = job->token, .due_ms = job->due_ms, .attempts = job->attempts,
+    copy_fields(to, &(struct wire_job){.number = job->number,
+                                       .token = job->token,
+                                       .due_ms = job->due_ms,
+                                       .attempts = job->attempts,
                                        .phase = (uint32_t)job->phase});
 }
 
@@ -42,7 +45,8 @@ bool jobs_handle_step_result(struct dict_request *request, const uint8_t *messag
 {
     const struct jobs_results *results = &request->jobs;
     struct wire_job_result result;
-    if (!wire_decode_job_result(message, bytes, &result) || (results->job && (result.job_count != 1 || !result.job.has_value)))
+    if (!wire_decode_job_result(message, bytes, &result) ||
+        (results->job && (result.job_count != 1 || !result.job.has_value)))
         return false;
     if (results->job) {
         copy_fields(results->job, &result.job);
@@ -59,21 +63,31 @@ bool jobs_handle_step_result(struct dict_request *request, const uint8_t *messag
 
 /* ---- steps ---- */
 
-/** Converts a step for the encoder. An error text is copied into `reason`, as valid UTF-8 that is cut between characters. */
+/** Converts a step for the encoder. An error text is copied into `reason`, as valid UTF-8 that is cut between
+ *  characters. */
 static struct wire_job_step convert_step(const struct jobs_step *step, char reason[MCOMP_JOB_ERROR_MAX])
 {
     struct mcomp_key text = step->key;
     if (step->reason.bytes > 0) {
-        text.bytes = step->reason.bytes > MCOMP_JOB_ERROR_MAX ? text_whole(step->reason.data, MCOMP_JOB_ERROR_MAX) : step->reason.bytes;
+        text.bytes = step->reason.bytes > MCOMP_JOB_ERROR_MAX ? text_whole(step->reason.data, MCOMP_JOB_ERROR_MAX)
+                                                              : step->reason.bytes;
         text.data = memcpy(reason, step->reason.data, text.bytes);
         text_make_utf8(reason, text.bytes);
     }
-    return (struct wire_job_step){.kind = (enum wire_job_step_kind)step->kind, .value = step->value, .number = step->number, .token = step->token,
-                                  .text = text.data, .text_bytes = text.bytes, .delay_ms = step->delay_ms, .period_ms = step->period_ms,
-                                  .lease_ms = step->lease_ms, .refund_attempt = step->refund_attempt};
+    return (struct wire_job_step){.kind = (enum wire_job_step_kind)step->kind,
+                                  .value = step->value,
+                                  .number = step->number,
+                                  .token = step->token,
+                                  .text = text.data,
+                                  .text_bytes = text.bytes,
+                                  .delay_ms = step->delay_ms,
+                                  .period_ms = step->period_ms,
+                                  .lease_ms = step->lease_ms,
+                                  .refund_attempt = step->refund_attempt};
 }
-_Static_assert((int)JOBS_PUT == (int)WIRE_JOB_PUT && (int)JOBS_TAKE == (int)WIRE_JOB_TAKE && (int)JOBS_KEEP == (int)WIRE_JOB_KEEP &&
-                   (int)JOBS_DONE == (int)WIRE_JOB_DONE && (int)JOBS_RETRY == (int)WIRE_JOB_RETRY && (int)JOBS_PUT_UNIQUE == (int)WIRE_JOB_PUT_UNIQUE &&
+_Static_assert((int)JOBS_PUT == (int)WIRE_JOB_PUT && (int)JOBS_TAKE == (int)WIRE_JOB_TAKE &&
+                   (int)JOBS_KEEP == (int)WIRE_JOB_KEEP && (int)JOBS_DONE == (int)WIRE_JOB_DONE &&
+                   (int)JOBS_RETRY == (int)WIRE_JOB_RETRY && (int)JOBS_PUT_UNIQUE == (int)WIRE_JOB_PUT_UNIQUE &&
                    (int)JOBS_CANCEL == (int)WIRE_JOB_CANCEL,
                "kinds have the fields' numbers");
 
@@ -87,7 +101,8 @@ uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)
 }
 
 /** Allocates and encodes a request, which is freed once it has been sent. Returns NULL if out of memory. */
-static struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step)
+static struct dict_request *build_request(struct mcomp_queue *queue, struct structure_location *location,
+                                          struct jobs_step *step)
 {
     char reason[MCOMP_JOB_ERROR_MAX];
     const struct wire_job_step converted = convert_step(step, reason);
@@ -105,8 +120,8 @@ static struct dict_request *build_request(struct mcomp_queue *queue, struct stru
     return request;
 }
 
-enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
-                                    struct mcomp_error *error)
+enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct dict_request *request = build_request(NULL, location, step);
     if (!request)
@@ -114,8 +129,9 @@ enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_locatio
     return dict_send_sync(grid, request, timeout_ms, error);
 }
 
-enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
-                                     mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location,
+                                     struct jobs_step *step, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                     struct mcomp_error *error)
 {
     struct dict_request *request = build_request(queue, location, step);
     if (!request)
@@ -138,19 +154,21 @@ static void on_step_done(void *arg, const struct mcomp_completion *completion)
         outcome->error = *completion->error;
 }
 
-void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps, struct jobs_outcome *outcomes, size_t count,
-                      uint32_t timeout_ms)
+void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps,
+                      struct jobs_outcome *outcomes, size_t count, uint32_t timeout_ms)
 {
     struct mcomp_queue *queue;
     timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    outcomes[0].status = pool_acquire(grid, &queue, timeout_ms, region_io_deadline_ns(grid, timeout_ms), &outcomes[0].error);
+    outcomes[0].status =
+        pool_acquire(grid, &queue, timeout_ms, region_io_deadline_ns(grid, timeout_ms), &outcomes[0].error);
     if (outcomes[0].status != MCOMP_OK) {
         for (size_t i = 1; i < count; i++)
             outcomes[i] = outcomes[0];
         return;
     }
     for (size_t i = 0; i < count; i++) {
-        outcomes[i].status = jobs_execute_async(queue, location, &steps[i], timeout_ms, on_step_done, &outcomes[i], &outcomes[i].error);
+        outcomes[i].status =
+            jobs_execute_async(queue, location, &steps[i], timeout_ms, on_step_done, &outcomes[i], &outcomes[i].error);
         outcomes[i].done = outcomes[i].status != MCOMP_OK;
     }
     for (size_t i = 0; i < count; i++)

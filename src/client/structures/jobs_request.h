@@ -8,13 +8,13 @@
 #include "mcomp_jobs.h"
 
 enum jobs_step_kind { /* field numbers in message Step */
-    JOBS_PUT = 8,
-    JOBS_TAKE = 9,
-    JOBS_KEEP = 10,
-    JOBS_DONE = 11,
-    JOBS_RETRY = 12,
-    JOBS_PUT_UNIQUE = 18,
-    JOBS_CANCEL = 19
+                      JOBS_PUT = 8,
+                      JOBS_TAKE = 9,
+                      JOBS_KEEP = 10,
+                      JOBS_DONE = 11,
+                      JOBS_RETRY = 12,
+                      JOBS_PUT_UNIQUE = 18,
+                      JOBS_CANCEL = 19
 };
 
 /** Where to store the results of a step. Each pointer may be NULL. */
@@ -45,10 +45,10 @@ struct jobs_step {
 };
 
 /** Executes a step and waits for it. `timeout_ms` must include the step's wait.
- *  Errors: those of the queue calls in mcomp_jobs.h. After ABORTED, location_is_stale() tells whether the job queue must be looked up
- *  again. */
-MUST_CHECK enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
-                                               struct mcomp_error *error);
+ *  Errors: those of the queue calls in mcomp_jobs.h. After ABORTED, location_is_stale() tells whether the job queue
+ *  must be looked up again. */
+MUST_CHECK enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location,
+                                               struct jobs_step *step, uint32_t timeout_ms, struct mcomp_error *error);
 
 struct jobs_outcome {
     enum mcomp_status status;
@@ -57,18 +57,19 @@ struct jobs_outcome {
 };
 
 /** Sends independent steps together, and waits for all of them. */
-void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps, struct jobs_outcome *outcomes, size_t count,
-                      uint32_t timeout_ms);
+void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps,
+                      struct jobs_outcome *outcomes, size_t count, uint32_t timeout_ms);
 
-MUST_CHECK enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
-                                        mcomp_callback callback, void *arg, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location,
+                                                struct jobs_step *step, uint32_t timeout_ms, mcomp_callback callback,
+                                                void *arg, struct mcomp_error *error);
 
 /** Encodes a step for use in a transaction. The caller frees the result. Returns NULL if out of memory. */
 uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes);
 
 /** Adds a job queue step to a transaction, like dict_add_to_txn(). */
-MUST_CHECK enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step,
-                                             struct mcomp_error *error);
+MUST_CHECK enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location,
+                                             const struct jobs_step *step, struct mcomp_error *error);
 
 /** Returns true if the call queue has repeatedly failed to connect to the node of this job queue. */
 bool jobs_node_is_unreachable(const struct mcomp_queue *queue, const struct wire_part *part);

@@ -11,7 +11,8 @@
 
 /* ---- pages ---- */
 
-/** Copies jobs into one allocation. Leaves *page NULL if out of memory. Returns false if a job exceeds the protocol's limits. */
+/** Copies jobs into one allocation. Leaves *page NULL if out of memory. Returns false if a job exceeds the protocol's
+ *  limits. */
 static bool build_page(struct jobs_page **page, Mcomp__V1__Job *const *jobs, size_t count, uint64_t next)
 {
     size_t bytes = sizeof **page + count * sizeof *(*page)->jobs;
@@ -33,7 +34,8 @@ static bool build_page(struct jobs_page **page, Mcomp__V1__Job *const *jobs, siz
         dict_copy_value_to_buffer(&to->job.value, &value, &at);
         to->failed_at_ms = jobs[i]->failed_at_ms;
         to->key = (struct mcomp_key){dict_append_bytes(&at, jobs[i]->key.data, jobs[i]->key.len), jobs[i]->key.len};
-        to->error = (struct mcomp_key){dict_append_bytes(&at, jobs[i]->error.data, jobs[i]->error.len), jobs[i]->error.len};
+        to->error =
+            (struct mcomp_key){dict_append_bytes(&at, jobs[i]->error.data, jobs[i]->error.len), jobs[i]->error.len};
     }
     return true;
 }
@@ -68,7 +70,8 @@ static bool handle_scan_result(const struct query *query, const Mcomp__V1__Respo
 
 void jobs_query_page(struct jobs_query *query, uint64_t cursor, bool only_failed, uint32_t limit)
 {
-    *query = (struct jobs_query){.query = {WIRE_OP_JOB_SCAN, &query->scan, &query->part, 0, handle_scan_result, query}, .scan = MCOMP__V1__JOB_SCAN__INIT};
+    *query = (struct jobs_query){.query = {WIRE_OP_JOB_SCAN, &query->scan, &query->part, 0, handle_scan_result, query},
+                                 .scan = MCOMP__V1__JOB_SCAN__INIT};
     query->scan.part = &query->part;
     query->scan.from = cursor;
     query->scan.only_failed = only_failed;
@@ -83,7 +86,8 @@ static bool handle_get_result(const struct query *query, const Mcomp__V1__Respon
 
 static void init_get(struct jobs_query *query, Mcomp__V1__JobGet__JobCase job_case)
 {
-    *query = (struct jobs_query){.query = {WIRE_OP_JOB_GET, &query->get, &query->part, 0, handle_get_result, query}, .get = MCOMP__V1__JOB_GET__INIT};
+    *query = (struct jobs_query){.query = {WIRE_OP_JOB_GET, &query->get, &query->part, 0, handle_get_result, query},
+                                 .get = MCOMP__V1__JOB_GET__INIT};
     query->get.part = &query->part;
     query->get.job_case = job_case;
 }
@@ -101,15 +105,16 @@ void jobs_query_by_key(struct jobs_query *query, const void *key, size_t key_byt
 }
 
 /** Sends the query and waits for it. On OK, the caller frees query->page. */
-static enum mcomp_status run_query(struct mcomp_jobs *jobs, struct jobs_query *query, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status run_query(struct mcomp_jobs *jobs, struct jobs_query *query, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     enum mcomp_status status = structure_query(&jobs->structure, &query->query, timeout_ms, error);
     return status == MCOMP_OK && !query->page ? error_memory(error) : status;
 }
 
 /** Reads one page of a scan. On OK, the caller frees *page. */
-static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, bool only_failed, uint32_t limit, struct jobs_page **page, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, bool only_failed, uint32_t limit,
+                                   struct jobs_page **page, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct jobs_query query;
     jobs_query_page(&query, from, only_failed, limit);
@@ -120,7 +125,8 @@ static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, bool 
 
 /* ---- lookups ---- */
 
-static enum mcomp_status store_found_job(const struct jobs_page *page, struct mcomp_job_info *info, struct mcomp_error *error)
+static enum mcomp_status store_found_job(const struct jobs_page *page, struct mcomp_job_info *info,
+                                         struct mcomp_error *error)
 {
     if (page->count == 0)
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such job");
@@ -134,7 +140,8 @@ static enum mcomp_status store_found_job(const struct jobs_page *page, struct mc
     return copied ? MCOMP_OK : error_memory(error);
 }
 
-static enum mcomp_status get_job(struct mcomp_jobs *jobs, struct jobs_query *query, struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status get_job(struct mcomp_jobs *jobs, struct jobs_query *query, struct mcomp_job_info *info,
+                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = run_query(jobs, query, timeout_ms, error);
     if (status == MCOMP_OK)
@@ -143,15 +150,16 @@ static enum mcomp_status get_job(struct mcomp_jobs *jobs, struct jobs_query *que
     return status;
 }
 
-enum mcomp_status mcomp_jobs_get(struct mcomp_jobs *jobs, uint64_t number, struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_get(struct mcomp_jobs *jobs, uint64_t number, struct mcomp_job_info *info,
+                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct jobs_query query;
     jobs_query_by_number(&query, number);
     return get_job(jobs, &query, info, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_get_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_job_info *info, uint32_t timeout_ms,
-                                        struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_get_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
+                                        struct mcomp_job_info *info, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct jobs_query query;
     jobs_query_by_key(&query, key, key_bytes);
@@ -161,8 +169,8 @@ enum mcomp_status mcomp_jobs_get_by_key(struct mcomp_jobs *jobs, const void *key
 
 /* ---- scanning ---- */
 
-enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *jobs, int only_failed, mcomp_jobs_visitor visitor, void *arg, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *jobs, int only_failed, mcomp_jobs_visitor visitor, void *arg,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t from = 0;
     bool stop = false;
@@ -179,14 +187,16 @@ enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *jobs, int only_failed, mcom
     return MCOMP_OK;
 }
 
-enum mcomp_status mcomp_jobs_list(struct mcomp_jobs *jobs, int only_failed, uint32_t limit, uint64_t *cursor, mcomp_job_info_visitor visitor, void *arg,
-                                  uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_list(struct mcomp_jobs *jobs, int only_failed, uint32_t limit, uint64_t *cursor,
+                                  mcomp_job_info_visitor visitor, void *arg, uint32_t timeout_ms,
+                                  struct mcomp_error *error)
 {
     struct mcomp_job_info info;
     uint64_t visited = 0;
     do {
         struct jobs_page *page;
-        enum mcomp_status status = read_page(jobs, *cursor, only_failed, limit ? limit - (uint32_t)visited : 0, &page, timeout_ms, error);
+        enum mcomp_status status =
+            read_page(jobs, *cursor, only_failed, limit ? limit - (uint32_t)visited : 0, &page, timeout_ms, error);
         if (status != MCOMP_OK)
             return status;
         for (size_t i = 0; i < page->count; i++) {
@@ -211,19 +221,25 @@ struct bulk_change {
     struct jobs_outcome outcomes[STEPS_IN_FLIGHT];
 };
 
-/** Retries or removes up to STEPS_IN_FLIGHT jobs. Their tokens ensure that a job is skipped if another client has handled it since the scan. */
-static enum mcomp_status change_jobs(struct bulk_change *bulk, const struct listed_job *listed, size_t count, struct mcomp_error *error)
+/** Retries or removes up to STEPS_IN_FLIGHT jobs. Their tokens ensure that a job is skipped if another client has
+ *  handled it since the scan. */
+static enum mcomp_status change_jobs(struct bulk_change *bulk, const struct listed_job *listed, size_t count,
+                                     struct mcomp_error *error)
 {
     struct mcomp_dict *structure = &bulk->jobs->structure;
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < count; i++)
-        bulk->steps[i] = (struct jobs_step){.kind = bulk->kind, .number = listed[i].job.number, .token = listed[i].job.token};
+        bulk->steps[i] =
+            (struct jobs_step){.kind = bulk->kind, .number = listed[i].job.number, .token = listed[i].job.token};
     jobs_execute_all(structure->grid, &structure->location, bulk->steps, bulk->outcomes, count, bulk->timeout_ms);
     for (size_t i = 0; i < count; i++) {
         struct jobs_outcome *outcome = &bulk->outcomes[i];
-        if (outcome->status == MCOMP_ABORTED && status == MCOMP_OK) /* the queue has moved, and the blocking calls follow it */
-            outcome->status = bulk->kind == JOBS_DONE ? mcomp_jobs_done(bulk->jobs, &listed[i].job, bulk->timeout_ms, &outcome->error) :
-                                                        mcomp_jobs_retry(bulk->jobs, &listed[i].job, 0, 0, bulk->timeout_ms, &outcome->error);
+        /* the queue has moved, and the blocking calls follow it */
+        if (outcome->status == MCOMP_ABORTED && status == MCOMP_OK)
+            outcome->status =
+                bulk->kind == JOBS_DONE
+                    ? mcomp_jobs_done(bulk->jobs, &listed[i].job, bulk->timeout_ms, &outcome->error)
+                    : mcomp_jobs_retry(bulk->jobs, &listed[i].job, 0, 0, bulk->timeout_ms, &outcome->error);
         bulk->changed += outcome->status == MCOMP_OK;
         if (outcome->status == MCOMP_OK || outcome->status == MCOMP_NOT_FOUND || status != MCOMP_OK)
             continue;
@@ -252,7 +268,8 @@ static enum mcomp_status change_all_pages(struct bulk_change *bulk, struct mcomp
     return status;
 }
 
-static enum mcomp_status change_failed(struct mcomp_jobs *jobs, enum jobs_step_kind kind, uint64_t *count, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status change_failed(struct mcomp_jobs *jobs, enum jobs_step_kind kind, uint64_t *count,
+                                       uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct bulk_change *bulk = calloc(1, sizeof *bulk);
     if (count)
@@ -269,12 +286,14 @@ static enum mcomp_status change_failed(struct mcomp_jobs *jobs, enum jobs_step_k
     return status;
 }
 
-enum mcomp_status mcomp_jobs_retry_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_retry_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms,
+                                          struct mcomp_error *error)
 {
     return change_failed(jobs, JOBS_RETRY, count, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_jobs_remove_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_jobs_remove_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms,
+                                           struct mcomp_error *error)
 {
     return change_failed(jobs, JOBS_DONE, count, timeout_ms, error);
 }

@@ -13,7 +13,7 @@ struct listed_job {
 };
 
 struct jobs_page {
-    uint64_t next;            /* cursor for the next page, or 0 if this is the last */
+    uint64_t next; /* cursor for the next page, or 0 if this is the last */
     size_t count;
     struct listed_job jobs[]; /* their values, keys and errors follow the array, in the same allocation */
 };
@@ -26,14 +26,16 @@ struct jobs_query {
         Mcomp__V1__JobScan scan;
     };
     Mcomp__V1__Part part;
-    struct jobs_page *page; /* the result, which the caller frees; NULL after an error, or if there was no memory for it */
+    /* the result, which the caller frees; NULL after an error, or if there was no memory for it */
+    struct jobs_page *page;
 };
 
 /** Build the query for one job, borrowing the key. The page is empty if there is no such job. */
 void jobs_query_by_number(struct jobs_query *query, uint64_t number);
 void jobs_query_by_key(struct jobs_query *query, const void *key, size_t key_bytes);
 
-/** Builds the query for the page at a cursor, with at most `limit` jobs (0: as many as fit). Servers of version 0.3 ignore `limit`. */
+/** Builds the query for the page at a cursor, with at most `limit` jobs (0: as many as fit). Servers of version 0.3
+ *  ignore `limit`. */
 void jobs_query_page(struct jobs_query *query, uint64_t cursor, bool only_failed, uint32_t limit);
 
 #endif

@@ -9,22 +9,23 @@
 
 #define NEVER UINT64_MAX
 #define NS_PER_MS UINT64_C(1000000)
-#define RENEWALS 3u           /* renewals per lease period */
-#define RENEWAL_MS_MAX 10000u /* longest renewal interval; a node reassigns jobs that are not renewed within 15 s of its restart */
-#define RETRY_MS 1000u        /* delay before a failed renewal is retried */
-#define RELEASE_MS 2000u      /* timeout for returning a job on close */
-#define POLL_MS 100           /* how often the thread checks for new work while renewals are in flight */
+#define RENEWALS 3u /* renewals per lease period */
+/* longest renewal interval; a node reassigns jobs that are not renewed within 15 s of its restart */
+#define RENEWAL_MS_MAX 10000u
+#define RETRY_MS 1000u   /* delay before a failed renewal is retried */
+#define RELEASE_MS 2000u /* timeout for returning a job on close */
+#define POLL_MS 100      /* how often the thread checks for new work while renewals are in flight */
 
 struct held_job {
     struct held_job *next;
     struct lease_renewer *renewer;
     const struct mcomp_job *user_job; /* address of the program's struct; only compared, never dereferenced */
-    struct mcomp_job job; /* only number and token are set */
+    struct mcomp_job job;             /* only number and token are set */
     uint32_t lease_ms;
     uint64_t renew_ns;
-    bool in_flight;       /* a renewal is in flight */
-    bool is_done;         /* the program has finished the job, but the node may not know yet */
-    bool released;        /* no longer renewed; freed once no renewal is in flight */
+    bool in_flight; /* a renewal is in flight */
+    bool is_done;   /* the program has finished the job, but the node may not know yet */
+    bool released;  /* no longer renewed; freed once no renewal is in flight */
 };
 
 static uint64_t next_renewal_ns(const struct held_job *held)
@@ -70,8 +71,8 @@ static void renew_locked(struct lease_renewer *renewer)
         if (held->in_flight || held->released)
             continue;
         if (held->renew_ns <= now_ns) {
-            held->in_flight =
-                mcomp_queue_jobs_keep(renewer->queue, renewer->jobs, &held->job, held->lease_ms, RENEWAL_MS_MAX, on_renewed, held, NULL) == MCOMP_OK;
+            held->in_flight = mcomp_queue_jobs_keep(renewer->queue, renewer->jobs, &held->job, held->lease_ms,
+                                                    RENEWAL_MS_MAX, on_renewed, held, NULL) == MCOMP_OK;
             held->renew_ns = now_ns + RETRY_MS * NS_PER_MS;
         }
         if (!held->in_flight && held->renew_ns < renewer->next_check_ns)
@@ -144,7 +145,8 @@ void lease_renewer_close(struct lease_renewer *renewer)
     pthread_mutex_destroy(&renewer->lock);
 }
 
-enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job, struct mcomp_error *error)
+enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job,
+                                        struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
@@ -170,7 +172,8 @@ bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *jo
     struct held_job *held = calloc(1, sizeof *held);
     if (!held)
         return false;
-    *held = (struct held_job){.renewer = renewer, .user_job = job, .job = {.number = job->number, .token = job->token}, .lease_ms = lease_ms};
+    *held = (struct held_job){
+        .renewer = renewer, .user_job = job, .job = {.number = job->number, .token = job->token}, .lease_ms = lease_ms};
     held->renew_ns = next_renewal_ns(held);
     LOCK_GUARD(&renewer->lock);
     held->next = renewer->first;

@@ -7,7 +7,8 @@
 #include "base/crc32.h"
 #include "client/engine.h"
 
-enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error)
+enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid,
+                                      struct mcomp_error *error)
 {
     if (location->grid == grid)
         return MCOMP_OK;
@@ -17,8 +18,9 @@ enum mcomp_status location_check_grid(const struct structure_location *location,
         same = strcmp(other->node[node].address.text, current->node[node].address.text) == 0;
     if (same)
         return MCOMP_OK;
-    return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-                     "the dictionary, queue or log was opened with a handle whose grid name or node addresses differ: open it with this handle");
+    return error_set(
+        error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+        "the dictionary, queue or log was opened with a handle whose grid name or node addresses differ: open it with this handle");
 }
 
 uint32_t location_hash_key(const void *key, size_t key_bytes)
@@ -61,7 +63,9 @@ struct wire_part location_part_for_hash(struct structure_location *location, uin
 struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes)
 {
     struct wire_part part;
-    return location_get_only_part(location, &part) ? part : location_find_part(location, location_hash_key(key, key_bytes)).part;
+    return location_get_only_part(location, &part)
+               ? part
+               : location_find_part(location, location_hash_key(key, key_bytes)).part;
 }
 
 struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count)
@@ -75,7 +79,8 @@ struct part_location *location_copy_parts(struct structure_location *location, u
     return parts;
 }
 
-/** Returns the current index of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the lock. */
+/** Returns the current index of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the
+ *  lock. */
 static uint32_t find_part(struct structure_location *location, const struct wire_part *part)
 {
     uint32_t number = 0;
@@ -99,7 +104,8 @@ void location_mark_stale(struct structure_location *location, const struct wire_
 bool location_is_stale(struct structure_location *location, const struct wire_part *part)
 {
     pthread_mutex_lock(&location->lock);
-    bool stale = location->stale_count != location->resolved_count || (part && find_part(location, part) > location->later_count);
+    bool stale = location->stale_count != location->resolved_count ||
+                 (part && find_part(location, part) > location->later_count);
     pthread_mutex_unlock(&location->lock);
     return stale;
 }
@@ -137,7 +143,8 @@ uint32_t location_stale_count(struct structure_location *location)
     return stale_count;
 }
 
-/** Updates the copy for location_get_only_part(). A reader that sees one of the new fields also sees that the sequence number has changed. */
+/** Updates the copy for location_get_only_part(). A reader that sees one of the new fields also sees that the sequence
+ *  number has changed. */
 static void publish_only_part_locked(struct structure_location *location)
 {
     struct only_part *only = &location->only;
@@ -151,8 +158,8 @@ static void publish_only_part_locked(struct structure_location *location)
     atomic_store_explicit(&only->sequence, invalid + 1, memory_order_release);
 }
 
-void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
-                     uint32_t resolved_count)
+void location_update(struct structure_location *location, const struct part_location *first,
+                     struct part_location *later, uint32_t later_count, uint32_t resolved_count)
 {
     pthread_mutex_lock(&location->lock);
     struct part_location *old = location->later;

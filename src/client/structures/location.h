@@ -29,25 +29,29 @@ struct only_part {
     _Atomic uint64_t address, length, id;
 };
 
-/** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and the constants is zero. */
+/** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and
+ *  the constants is zero. */
 struct structure_location {
-    enum location_kind kind;              /* never changes */
-    const struct mcomp *grid;             /* the handle that opened the structure; never changes */
+    enum location_kind kind;  /* never changes */
+    const struct mcomp *grid; /* the handle that opened the structure; never changes */
     /* Looks the location up again if it is stale. Never changes. */
     enum mcomp_status (*refresh)(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error);
-    struct only_part only;                /* written under the lock */
-    pthread_mutex_t lock;                 /* guards the fields below */
+    struct only_part only; /* written under the lock */
+    pthread_mutex_t lock;  /* guards the fields below */
     struct part_location first;
-    struct part_location *later;          /* owned; the other parts of a dictionary, sorted by hash range */
+    struct part_location *later; /* owned; the other parts of a dictionary, sorted by hash range */
     uint32_t later_count;
-    uint32_t stale_count, resolved_count; /* how often a part was reported full or missing, and that count at the start of the last lookup */
+    /* how often a part was reported full or missing, and that count at the start of the last lookup */
+    uint32_t stale_count, resolved_count;
 };
 
-/** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the same grid name and node addresses.
- *  Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error);
+/** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the
+ *  same grid name and node addresses. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid,
+                                                 struct mcomp_error *error);
 
-/** Gets the only part of a structure without locking. Returns false if there are several, or if the location is being updated. */
+/** Gets the only part of a structure without locking. Returns false if there are several, or if the location is being
+ *  updated. */
 static inline bool location_get_only_part(struct structure_location *location, struct wire_part *part)
 {
     struct only_part *only = &location->only;
@@ -66,10 +70,12 @@ struct wire_part location_part_for_key(struct structure_location *location, cons
 struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash);
 uint32_t location_hash_key(const void *key, size_t key_bytes);
 
-/** Returns a copy of all parts, sorted by hash range, and their number in *count. The caller frees it. Returns NULL if out of memory. */
+/** Returns a copy of all parts, sorted by hash range, and their number in *count. The caller frees it. Returns NULL if
+ *  out of memory. */
 struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count);
 
-/** Marks the location as stale because `part` was full or missing. Does nothing if the part has already been replaced. */
+/** Marks the location as stale because `part` was full or missing. Does nothing if the part has already been
+ *  replaced. */
 void location_mark_stale(struct structure_location *location, const struct wire_part *part, bool full);
 
 /** Returns true if the location must be looked up again, or if `part` (may be NULL) is no longer one of its parts. */
@@ -78,12 +84,14 @@ bool location_is_stale(struct structure_location *location, const struct wire_pa
 /** Returns true if a part that was full or missing begins in this range. */
 bool location_has_failed_part(struct structure_location *location, struct hash_range range);
 
-/** Finds a part that is marked full, clears the mark, and returns its number and length. Returns false if there is none. */
+/** Finds a part that is marked full, clears the mark, and returns its number and length. Returns false if there is
+ *  none. */
 bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length);
 
-/** Call location_stale_count() before a lookup, and pass its result to location_update() afterwards. location_update() takes ownership of `later`. */
+/** Call location_stale_count() before a lookup, and pass its result to location_update() afterwards. location_update()
+ *  takes ownership of `later`. */
 uint32_t location_stale_count(struct structure_location *location);
-void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
-                     uint32_t resolved_count);
+void location_update(struct structure_location *location, const struct part_location *first,
+                     struct part_location *later, uint32_t later_count, uint32_t resolved_count);
 
 #endif

@@ -13,8 +13,9 @@
 
 struct mcomp_log {
     struct mcomp_dict structure;
-    pthread_mutex_t lock;     /* guards `last` */
-    struct log_position last; /* where the last read stopped, so that a read that continues from there can be validated */
+    pthread_mutex_t lock; /* guards `last` */
+    /* where the last read stopped, so that a read that continues from there can be validated */
+    struct log_position last;
 };
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
@@ -26,8 +27,8 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- opening ---- */
 
-enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const struct mcomp_log_options *options, struct mcomp_log **log, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const struct mcomp_log_options *options,
+                                 struct mcomp_log **log, uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_log_options defaults = {0};
     struct err err;
@@ -69,7 +70,8 @@ enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, 
     return mcomp_dict_refresh(&log->structure, timeout_ms, error);
 }
 
-enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     struct open_part_args args = {0};
     enum mcomp_status status = structure_locate(&log->structure, &args, timeout_ms, error);
@@ -88,20 +90,25 @@ enum mcomp_status log_check_entry_size(const struct wire_value *value, struct er
 {
     if (value->bytes <= ENTRY_BYTES_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", value->bytes, ENTRY_BYTES_MAX);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", value->bytes,
+                   ENTRY_BYTES_MAX);
 }
 
 /** Builds an append step. Errors: those of dict_check_value(); INVALID_ARGUMENT if the entry is too large. */
-static enum mcomp_status build_append_step(const struct mcomp_log *log, struct wire_step *step, const struct mcomp_value *value, struct mcomp_error *error)
+static enum mcomp_status build_append_step(const struct mcomp_log *log, struct wire_step *step,
+                                           const struct mcomp_value *value, struct mcomp_error *error)
 {
     struct err err;
     *step = (struct wire_step){.kind = WIRE_STEP_APPEND, .value = dict_value_to_wire(value)};
-    if (log_check_entry_size(&step->value, &err) == MCOMP_OK && dict_check_value(&log->structure, &step->value, &err) == MCOMP_OK)
+    if (log_check_entry_size(&step->value, &err) == MCOMP_OK &&
+        dict_check_value(&log->structure, &step->value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return set_error(error, &err);
 }
 
-enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value, uint64_t *number, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value, uint64_t *number,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = log->structure.grid;
     const struct dict_outputs outputs = {.number = number};
@@ -109,7 +116,8 @@ enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value val
     enum mcomp_status status = build_append_step(log, &step, &value, error);
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);
     while (status == MCOMP_OK) {
-        status = dict_execute_sync(grid, &log->structure.location, &step, &outputs, region_io_remaining_ms(deadline_ns), error);
+        status = dict_execute_sync(grid, &log->structure.location, &step, &outputs, region_io_remaining_ms(deadline_ns),
+                                   error);
         if (status != MCOMP_ABORTED || !dict_has_moved(&log->structure, &step.part))
             return status;
         status = mcomp_log_refresh(log, region_io_remaining_ms(deadline_ns), error);
@@ -117,16 +125,20 @@ enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value val
     return status;
 }
 
-enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp_log *log, struct mcomp_value value, uint64_t *number, uint32_t timeout_ms,
-                                         mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp_log *log, struct mcomp_value value,
+                                         uint64_t *number, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                         struct mcomp_error *error)
 {
     const struct dict_outputs outputs = {.number = number};
     struct wire_step step;
     enum mcomp_status status = build_append_step(log, &step, &value, error);
-    return status == MCOMP_OK ? dict_execute_async(queue, &log->structure.location, &step, &outputs, timeout_ms, callback, arg, error) : status;
+    return status == MCOMP_OK
+               ? dict_execute_async(queue, &log->structure.location, &step, &outputs, timeout_ms, callback, arg, error)
+               : status;
 }
 
-enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value, uint64_t *number, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value,
+                                       uint64_t *number, struct mcomp_error *error)
 {
     const struct dict_outputs outputs = {.number = number};
     struct wire_step step;
@@ -137,12 +149,13 @@ enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *
 /* ---- reading ---- */
 
 /** Reads one page, following the log if it has moved. */
-static enum mcomp_status read_page(struct mcomp_log *log, struct log_position after, uint32_t wait_ms, struct log_page **page, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+static enum mcomp_status read_page(struct mcomp_log *log, struct log_position after, uint32_t wait_ms,
+                                   struct log_page **page, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct log_query read;
     log_query_init(&read, after, 0, wait_ms);
-    enum mcomp_status status = structure_query(&log->structure, &read.query, long_wait_extend_timeout(log->structure.grid, timeout_ms, wait_ms), error);
+    enum mcomp_status status = structure_query(
+        &log->structure, &read.query, long_wait_extend_timeout(log->structure.grid, timeout_ms, wait_ms), error);
     *page = read.page;
     return status == MCOMP_OK && !*page ? error_memory(error) : status;
 }
@@ -159,8 +172,8 @@ static void save_position(struct mcomp_log *log, struct log_position position)
     log->last = position;
 }
 
-enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor,
+                                 void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t until_ns = long_wait_deadline_ns(wait_ms);
     struct log_position at = load_saved_position(log, after);
@@ -168,7 +181,8 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
     bool stop = false, is_end = false;
     while (!stop && !is_end) {
         struct log_page *page;
-        enum mcomp_status status = read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
+        enum mcomp_status status =
+            read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
         if (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns))
             continue;
         if (status == MCOMP_OUT_OF_RANGE) /* after this error, the program may read the new log from any position */

@@ -31,7 +31,8 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
 
 void log_query_init(struct log_query *read, struct log_position after, uint32_t max_entries, uint32_t wait_ms)
 {
-    *read = (struct log_query){.query = {WIRE_OP_LOG_READ, &read->message, &read->part, 0, handle_page, &read->page}, .message = MCOMP__V1__LOG_READ__INIT};
+    *read = (struct log_query){.query = {WIRE_OP_LOG_READ, &read->message, &read->part, 0, handle_page, &read->page},
+                               .message = MCOMP__V1__LOG_READ__INIT};
     read->message.part = &read->part;
     read->message.after = after.number;
     read->message.after_time_ms = after.time_ms;

@@ -17,13 +17,14 @@
 #include "client/structures/ranged.h"
 #include "core/structures/dict_layout.h"
 
-#define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region */
-#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* minimum length of a part */
+#define ALIGNMENT REGION_PART_ALIGNMENT         /* alignment of the region */
+#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20) /* minimum length of a part */
 
 static const struct {
     const char *name, *prefix; /* name for messages, and prefix of the region name */
-} kinds[] = {
-    [LOCATION_DICT] = {"dictionary", REGION_DICT_PREFIX}, [LOCATION_JOBS] = {"queue", REGION_JOBS_PREFIX}, [LOCATION_LOG] = {"log", REGION_LOG_PREFIX}};
+} kinds[] = {[LOCATION_DICT] = {"dictionary", REGION_DICT_PREFIX},
+             [LOCATION_JOBS] = {"queue", REGION_JOBS_PREFIX},
+             [LOCATION_LOG] = {"log", REGION_LOG_PREFIX}};
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
 {
@@ -35,8 +36,8 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- creating the region ---- */
 
-/** Returns the alignment of a new region. Other structures are aligned likewise, which leaves a gap for each to grow into. A region with an explicit
- *  size needs no gap. */
+/** Returns the alignment of a new region. Other structures are aligned likewise, which leaves a gap for each to grow
+ *  into. A region with an explicit size needs no gap. */
 static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 {
     uint64_t alignment = ALIGNMENT;
@@ -49,9 +50,10 @@ static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 struct part_lookup {
     uint32_t number;
     struct mcomp_region_info region;
-    bool is_ranged;        /* the entry has a hash range */
+    bool is_ranged; /* the entry has a hash range */
     struct wire_part part;
-    uint64_t expected_bytes; /* if this client has created the region small: the length for which its slot table is sized */
+    /* if this client has created the region small: the length for which its slot table is sized */
+    uint64_t expected_bytes;
     uint64_t region_epoch; /* the node's region epoch at the time when the region was verified */
 };
 
@@ -68,31 +70,37 @@ static enum mcomp_status report_old_server(const struct mcomp *grid, struct mcom
     struct err err;
     if (grid->impersonation) /* the error already says that the node does not know Impersonate */
         return MCOMP_UNIMPLEMENTED;
-    return FAIL(error, MCOMP_UNIMPLEMENTED, "the server of node %" PRIu64 " is of an earlier release, which has no dictionaries, queues and logs: upgrade it",
-                  node);
+    return FAIL(error, MCOMP_UNIMPLEMENTED,
+                "the server of node %" PRIu64
+                " is of an earlier release, which has no dictionaries, queues and logs: upgrade it",
+                node);
 }
 
-/** Checks that the node supports structures, so that no unusable region is created on it. Sends an OpenPart without a region, which such a
- *  node rejects as invalid. */
-static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node, uint64_t deadline_ns, struct mcomp_error *error)
+/** Checks that the node supports structures, so that no unusable region is created on it. Sends an OpenPart without a
+ *  region, which such a node rejects as invalid. */
+static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node, uint64_t deadline_ns,
+                                              struct mcomp_error *error)
 {
     struct wire_part none = {.address = node * mcomp_segment_size(grid)};
     struct open_part_args args = {0};
     enum mcomp_status status = dict_open_part(grid, &none, &args, region_io_remaining_ms(deadline_ns), error);
-    return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(grid, error, node) : status;
+    return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK
+           : status == MCOMP_UNIMPLEMENTED  ? report_old_server(grid, error, node)
+                                            : status;
 }
 
-/** Returns true if a new structure starts small on a node that gives it more space when it needs it. The size of a cache or log is its capacity, so they
- *  never do. */
+/** Returns true if a new structure starts small on a node that gives it more space when it needs it. The size of a
+ *  cache or log is its capacity, so they never do. */
 static bool may_start_small(const struct mcomp_dict *dict)
 {
     return !dict->bytes && !dict->cache && dict->location.kind != LOCATION_LOG;
 }
 
-/** Creates the region of a part by changing the directory. The node is derived from the name and part number, to spread the load; if it is full, the next is
- *  tried, and the added nodes last. */
-static enum mcomp_status place_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
-                                      struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
+/** Creates the region of a part by changing the directory. The node is derived from the name and part number, to spread
+ *  the load; if it is full, the next is tried, and the added nodes last. */
+static enum mcomp_status place_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first,
+                                      struct part_lookup *part, struct mcomp_region **region, uint64_t deadline_ns,
+                                      struct mcomp_error *error)
 {
     struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     struct region_directory directory;
@@ -102,9 +110,12 @@ static enum mcomp_status place_region(const struct mcomp_dict *dict, const char 
         return status;
     uint32_t nodes = mcomp_nodes(dict->grid), preferred = region_preferred_node(name, nodes);
     status = MCOMP_RESOURCE_EXHAUSTED;
-    for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i)); i++) {
-        struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
-        uint64_t bytes = dict->bytes ? requested_part_bytes(dict) : dict_default_length(region_free_bytes(&directory, options.node));
+    for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i));
+         i++) {
+        struct mcomp_region_options options = {
+            .alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
+        uint64_t bytes =
+            dict->bytes ? requested_part_bytes(dict) : dict_default_length(region_free_bytes(&directory, options.node));
         options.alignment = growth_alignment(dict, bytes);
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)
@@ -114,56 +125,72 @@ static enum mcomp_status place_region(const struct mcomp_dict *dict, const char 
             bytes = dict_small_length(bytes, dict->location.kind == LOCATION_JOBS);
             options.alignment = ALIGNMENT;
         }
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
+        status = region_create_part(dict->grid, name, bytes, &options, first_region, region,
+                                    region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_RESOURCE_EXHAUSTED || options.alignment == ALIGNMENT)
             continue;
         options.alignment = ALIGNMENT;
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
+        status = region_create_part(dict->grid, name, bytes, &options, first_region, region,
+                                    region_io_remaining_ms(deadline_ns), error);
     }
     region_directory_free(&directory);
     return status;
 }
 
-/** Creates the region of a part, or opens it if another client created it first. `first` is part 0, or NULL when creating part 0. */
-static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
-                                       struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
+/** Creates the region of a part, or opens it if another client created it first. `first` is part 0, or NULL when
+ *  creating part 0. */
+static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first,
+                                       struct part_lookup *part, struct mcomp_region **region, uint64_t deadline_ns,
+                                       struct mcomp_error *error)
 {
-    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
-    const struct region_part_spec spec = {.name = name, .bytes = requested_part_bytes(dict), .may_start_small = may_start_small(dict),
-                                          .first = first ? &first->region : NULL, .parts = first ? 0 : dict->nodes};
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    const struct region_part_spec spec = {.name = name,
+                                          .bytes = requested_part_bytes(dict),
+                                          .may_start_small = may_start_small(dict),
+                                          .first = first ? &first->region : NULL,
+                                          .parts = first ? 0 : dict->nodes};
     struct region_entry entry;
     enum mcomp_status status = region_remote_create_part(&call, &spec, &entry, &part->expected_bytes);
     if (status == MCOMP_OK)
         return region_new_handle(&call, &entry, region);
     if (status == MCOMP_UNIMPLEMENTED)
         status = place_region(dict, name, first, part, region, deadline_ns, error);
-    if (status == MCOMP_RESOURCE_EXHAUSTED && first) { /* part 0 stays, since another client may complete and use the dictionary */
+    /* part 0 stays, since another client may complete and use the dictionary */
+    if (status == MCOMP_RESOURCE_EXHAUSTED && first) {
         size_t length = strlen(error->text);
-        snprintf(error->text + length, sizeof error->text - length, "; the dictionary is incomplete: make room, or drop the region %s", dict->region);
+        snprintf(error->text + length, sizeof error->text - length,
+                 "; the dictionary is incomplete: make room, or drop the region %s", dict->region);
     }
-    return status == MCOMP_ALREADY_EXISTS ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error) : status;
+    return status == MCOMP_ALREADY_EXISTS
+               ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error)
+               : status;
 }
 
 /* ---- looking up the parts ---- */
 
-/** Opens the region of a part, creating it unless it must exist. Errors: ABORTED if it or part 0 was dropped concurrently. */
-static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct part_lookup *first, struct part_lookup *found, uint64_t deadline_ns,
-                                     struct mcomp_error *error)
+/** Opens the region of a part, creating it unless it must exist. Errors: ABORTED if it or part 0 was dropped
+ *  concurrently. */
+static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct part_lookup *first,
+                                     struct part_lookup *found, uint64_t deadline_ns, struct mcomp_error *error)
 {
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region *region;
     struct err err;
     if (region_format_part_name(dict->region, found->number, name, &err) != MCOMP_OK)
         return set_error(error, &err);
-    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     enum mcomp_status status = region_open_visible(&call, name, &region);
     if (status == MCOMP_NOT_FOUND)
-        status = first || !dict->must_exist ? create_region(dict, name, first, found, &region, deadline_ns, error) : region_remote_confirm_missing(&call, name);
+        status = first || !dict->must_exist ? create_region(dict, name, first, found, &region, deadline_ns, error)
+                                            : region_remote_confirm_missing(&call, name);
     if (status != MCOMP_OK)
         return status;
     found->region = *mcomp_region_info(region);
     found->is_ranged = hash_range_is_set(region->range_of_keys);
-    found->part = (struct wire_part){.address = found->region.address, .length = found->region.bytes, .id = first ? first->part.id : 0};
+    found->part = (struct wire_part){
+        .address = found->region.address, .length = found->region.bytes, .id = first ? first->part.id : 0};
     uint64_t segment = mcomp_segment_size(dict->grid), node = found->part.address / segment;
     status = region_confirm_node(region, (uint32_t)node, region_io_remaining_ms(deadline_ns), error);
     found->region_epoch = region_io_request_epoch(&region->epochs[node]);
@@ -171,17 +198,21 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? (error->status = MCOMP_ABORTED) : status;
     if ((found->part.address + found->part.length - 1) / segment != node)
-        return FAIL(error, MCOMP_FAILED_PRECONDITION, "the region %s extends from node %" PRIu64 " to the next, and it has to be on one: save the "
-                      "region to a file, drop it, create it again with --node, and load the file", name, node);
+        return FAIL(error, MCOMP_FAILED_PRECONDITION,
+                    "the region %s extends from node %" PRIu64 " to the next, and it has to be on one: save the "
+                    "region to a file, drop it, create it again with --node, and load the file",
+                    name, node);
     return MCOMP_OK;
 }
 
-/** Recovers the metadata of an empty part 0, whose node may have lost its memory. Parts whose regions are newer than that of part 0 still belong to the
- *  dictionary, so this copies their id, options and part count. */
-static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
-                                   struct mcomp_error *error)
+/** Recovers the metadata of an empty part 0, whose node may have lost its memory. Parts whose regions are newer than
+ *  that of part 0 still belong to the dictionary, so this copies their id, options and part count. */
+static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first,
+                                               struct open_part_args *args, uint64_t deadline_ns,
+                                               struct mcomp_error *error)
 {
-    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     struct region_directory directory;
     char base_name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 1;
@@ -193,12 +224,16 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
     for (size_t i = 0; i < directory.count && exists && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
         struct open_part_args survivor = {.kind = dict->location.kind};
-        uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id ? region_part_number(info, base_name) : 0;
+        uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id
+                              ? region_part_number(info, base_name)
+                              : 0;
         if (number == 0 || strcmp(base_name, dict->region) != 0)
             continue;
         parts = number >= parts ? number + 1 : parts;
         struct wire_part part = {.address = info->address, .length = info->bytes};
-        status = first->part.id ? MCOMP_OK : dict_open_part(dict->grid, &part, &survivor, region_io_remaining_ms(deadline_ns), error);
+        status = first->part.id
+                     ? MCOMP_OK
+                     : dict_open_part(dict->grid, &part, &survivor, region_io_remaining_ms(deadline_ns), error);
         args->cache = part.id ? survivor.state.cache : args->cache;
         first->part.id = part.id ? part.id : first->part.id;
         status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* this part was lost too */
@@ -208,10 +243,10 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
     return status;
 }
 
-/** Opens a part on its node, initializing it if it is empty and `may_create` is set. Errors: ABORTED if its memory may now belong to
- *  another region. */
-static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct open_part_args *args,
-                                   uint64_t deadline_ns, struct mcomp_error *error)
+/** Opens a part on its node, initializing it if it is empty and `may_create` is set. Errors: ABORTED if its memory may
+ *  now belong to another region. */
+static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found,
+                                   struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     args->create = false;
     args->region_epoch = found->region_epoch;
@@ -221,7 +256,8 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     args->attempts = dict->attempts;
     args->expected_bytes = found->expected_bytes;
     uint64_t id = found->part.id;
-    enum mcomp_status status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
+    enum mcomp_status status =
+        dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && found->number == 0 && dict->location.kind == LOCATION_DICT) {
         status = adopt_surviving_parts(dict, found, args, deadline_ns, error);
         if (status != MCOMP_OK)
@@ -245,10 +281,11 @@ static bool is_unchanged(const struct part_lookup *now, const struct part_lookup
     return region_is_same(&now->region, &then->region) && now->region.bytes == then->region.bytes;
 }
 
-/** Diagnoses a part that does not belong to this dictionary. Errors: ABORTED if it was dropped or grown concurrently; FAILED_PRECONDITION
- *  if it is left over from an earlier dictionary. */
-static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, const struct part_lookup *first, const struct part_lookup *later,
-                                               uint64_t deadline_ns, struct mcomp_error *error)
+/** Diagnoses a part that does not belong to this dictionary. Errors: ABORTED if it was dropped or grown concurrently;
+ *  FAILED_PRECONDITION if it is left over from an earlier dictionary. */
+static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, const struct part_lookup *first,
+                                               const struct part_lookup *later, uint64_t deadline_ns,
+                                               struct mcomp_error *error)
 {
     struct part_lookup now = {0}, later_now = {.number = later->number};
     struct err err;
@@ -259,14 +296,18 @@ static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, co
         return status;
     if (now.is_ranged || !is_unchanged(&later_now, later))
         return FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", later->region.name);
-    return FAIL(error, MCOMP_FAILED_PRECONDITION, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, "
-                  "too", later->region.name, strchr(dict->region, '/') + 1, dict->region);
+    return FAIL(
+        error, MCOMP_FAILED_PRECONDITION,
+        "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, "
+        "too",
+        later->region.name, strchr(dict->region, '/') + 1, dict->region);
 }
 
-/** Looks up parts 1 and up of a multi-node dictionary. Creates missing ones, since their creator may not have finished. Errors: ABORTED if
- *  regions changed concurrently. */
-static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const struct part_lookup *first, struct open_part_args *all,
-                                          struct part_location *later, uint64_t deadline_ns, struct mcomp_error *error)
+/** Looks up parts 1 and up of a multi-node dictionary. Creates missing ones, since their creator may not have finished.
+ *  Errors: ABORTED if regions changed concurrently. */
+static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const struct part_lookup *first,
+                                          struct open_part_args *all, struct part_location *later, uint64_t deadline_ns,
+                                          struct mcomp_error *error)
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
         struct part_lookup found = {.number = number};
@@ -280,7 +321,8 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
             return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
-        later[number - 1] = (struct part_location){.part = found.part, .range = hash_range_of_equal_part(number, all->state.parts), .number = number};
+        later[number - 1] = (struct part_location){
+            .part = found.part, .range = hash_range_of_equal_part(number, all->state.parts), .number = number};
         all->state.entries += args.state.entries;
         all->state.used_bytes += args.state.used_bytes;
         all->state.room_bytes += args.state.room_bytes;
@@ -289,20 +331,23 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
     return MCOMP_OK;
 }
 
-/** Explains why the node found no structure in the region of part 0. It also finds none if the part has outgrown the length that was looked up.
- *  Errors: ABORTED if the region has changed since; otherwise NOT_FOUND. */
-static enum mcomp_status confirm_missing(const struct mcomp_dict *dict, const struct part_lookup *first, uint64_t deadline_ns, struct mcomp_error *error)
+/** Explains why the node found no structure in the region of part 0. It also finds none if the part has outgrown the
+ *  length that was looked up. Errors: ABORTED if the region has changed since; otherwise NOT_FOUND. */
+static enum mcomp_status confirm_missing(const struct mcomp_dict *dict, const struct part_lookup *first,
+                                         uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct part_lookup now = {0};
     struct err err;
     enum mcomp_status status = find_region(dict, NULL, &now, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
-    return is_unchanged(&now, first) ? MCOMP_NOT_FOUND : FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", dict->region);
+    return is_unchanged(&now, first)
+               ? MCOMP_NOT_FOUND
+               : FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", dict->region);
 }
 
-static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
-                                    struct mcomp_error *error)
+static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lookup *first,
+                                         struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
     struct err err;
@@ -312,7 +357,8 @@ static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lo
         if (status == MCOMP_NOT_FOUND)
             status = confirm_missing(dict, first, deadline_ns, error);
     }
-    if (status == MCOMP_OK && dict->location.kind == LOCATION_DICT && (first->is_ranged || hash_range_is_set(args->found_range))) {
+    if (status == MCOMP_OK && dict->location.kind == LOCATION_DICT &&
+        (first->is_ranged || hash_range_is_set(args->found_range))) {
         atomic_store(&dict->is_ranged, true);
         return FAIL(error, MCOMP_ABORTED, "%s has been split", name);
     }
@@ -321,16 +367,18 @@ static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lo
     if (status != MCOMP_OK)
         return status;
     if (args->found != dict->location.kind)
-        return FAIL(error, MCOMP_FAILED_PRECONDITION, "the region %s holds a %s, not a %s: drop it, or use another name", dict->region,
-                      kinds[args->found].name, kind);
+        return FAIL(error, MCOMP_FAILED_PRECONDITION,
+                    "the region %s holds a %s, not a %s: drop it, or use another name", dict->region,
+                    kinds[args->found].name, kind);
     if (dict->location.kind == LOCATION_DICT && args->state.cache != dict->cache)
-        return FAIL(error, MCOMP_FAILED_PRECONDITION, "%s is a %s: open it with%s the option `cache`", name, dict->cache ? "dictionary" : "cache",
-                      dict->cache ? "out" : "");
+        return FAIL(error, MCOMP_FAILED_PRECONDITION, "%s is a %s: open it with%s the option `cache`", name,
+                    dict->cache ? "dictionary" : "cache", dict->cache ? "out" : "");
     return MCOMP_OK;
 }
 
 /** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
-static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
+static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
+                                        struct mcomp_error *error)
 {
     uint32_t stale_count = location_stale_count(&dict->location);
     struct part_lookup first = {0};
@@ -347,14 +395,16 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
         return FAIL(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     status = find_other_parts(dict, &first, args, later, deadline_ns, error);
     if (status == MCOMP_OK)
-        location_update(&dict->location, &(struct part_location){.part = first.part, .range = hash_range_of_equal_part(0, others + 1)}, later, others,
-                        stale_count);
+        location_update(&dict->location,
+                        &(struct part_location){.part = first.part, .range = hash_range_of_equal_part(0, others + 1)},
+                        later, others, stale_count);
     else
         free(later);
     return status;
 }
 
-enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     struct mcomp_error local_error;
@@ -365,7 +415,8 @@ enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_arg
         if (status != MCOMP_ABORTED)
             return status;
     } while (clock_mono_ns() < deadline_ns);
-    return FAIL(error, MCOMP_DEADLINE_EXCEEDED, "timed out opening %s, as regions changed at each attempt: try again", dict->region);
+    return FAIL(error, MCOMP_DEADLINE_EXCEEDED, "timed out opening %s, as regions changed at each attempt: try again",
+                dict->region);
 }
 
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part)
@@ -378,14 +429,16 @@ struct wire_part dict_first_part(struct mcomp_dict *dict)
     return location_part_for_hash(&dict->location, 0);
 }
 
-static enum mcomp_status refresh_location(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status refresh_location(struct structure_location *location, uint32_t timeout_ms,
+                                          struct mcomp_error *error)
 {
     return mcomp_dict_refresh((void *)((char *)location - offsetof(struct mcomp_dict, location)), timeout_ms, error);
 }
 
 /* ---- opening ---- */
 
-enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms,
+                                        struct mcomp_error *error)
 {
     struct open_part_args args = {0};
     struct mcomp_error local_error;
@@ -398,13 +451,18 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     size_t length = region_stored_name_length(name);
     char given[MCOMP_REGION_NAME_BYTES];
     if (length > MCOMP_DICT_NAME_MAX)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters%s", kinds[dict->location.kind].name, MCOMP_DICT_NAME_MAX, note);
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters%s",
+                    kinds[dict->location.kind].name, MCOMP_DICT_NAME_MAX, note);
     if (dict->nodes > 1 && length > MCOMP_DICT_SPREAD_NAME_MAX)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a dictionary on several nodes has up to %u characters%s", MCOMP_DICT_SPREAD_NAME_MAX, note);
+        return FAIL(error, MCOMP_INVALID_ARGUMENT,
+                    "the name of a dictionary on several nodes has up to %u characters%s", MCOMP_DICT_SPREAD_NAME_MAX,
+                    note);
     if (dict->nodes > mcomp_nodes(dict->grid))
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "%s cannot be on %" PRIu32 " nodes: the grid has %" PRIu32, name, dict->nodes, mcomp_nodes(dict->grid));
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "%s cannot be on %" PRIu32 " nodes: the grid has %" PRIu32, name,
+                    dict->nodes, mcomp_nodes(dict->grid));
     if (dict->bytes && dict->bytes < STRUCTURE_BYTES_MIN)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more", dict->bytes, name);
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more",
+                    dict->bytes, name);
     (void)snprintf(given, sizeof given, "%s%s", kinds[dict->location.kind].prefix, name);
     if (region_parse_name(given, dict->region, &err) != MCOMP_OK)
         return set_error(error, &err);
@@ -417,8 +475,8 @@ void structure_handle_close(struct mcomp_dict *dict)
     free(dict->location.later);
 }
 
-enum mcomp_status mcomp_dict_open(struct mcomp *grid, const char *name, const struct mcomp_dict_options *options, struct mcomp_dict **dict,
-                                  uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_dict_open(struct mcomp *grid, const char *name, const struct mcomp_dict_options *options,
+                                  struct mcomp_dict **dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_dict_options defaults = {0};
     struct mcomp_error local_error;
@@ -447,7 +505,8 @@ void mcomp_dict_close(struct mcomp_dict *dict)
     free(dict);
 }
 
-enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_state *state, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_state *state, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
     struct open_part_args args = {.count = true};
     enum mcomp_status status = structure_locate(dict, &args, timeout_ms, error);

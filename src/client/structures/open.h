@@ -8,25 +8,28 @@
 
 /** Handle of a dictionary. Job queue and event log handles embed one. */
 struct mcomp_dict {
-    struct mcomp *grid;    /* borrowed */
+    struct mcomp *grid;                 /* borrowed */
     struct structure_location location; /* its `kind` must be set before structure_handle_open() */
-    bool cache;            /* the dictionary is a cache */
-    uint32_t nodes;        /* node count of a new dictionary; 0 means 1 */
-    uint32_t attempts;     /* attempts per job for a new job queue; 0 for the node's default */
+    bool cache;                         /* the dictionary is a cache */
+    uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
+    uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
-    bool allows_malformed; /* see dict_allow_malformed() */
-    uint64_t bytes;        /* total size of a new structure; 0 to choose it from the free memory */
-    _Atomic bool is_ranged; /* the last lookup found hash ranges (ranged.h) */
+    bool allows_malformed;                /* see dict_allow_malformed() */
+    uint64_t bytes;                       /* total size of a new structure; 0 to choose it from the free memory */
+    _Atomic bool is_ranged;               /* the last lookup found hash ranges (ranged.h) */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
 };
 
-/** Opens a structure in a caller-allocated handle. The caller first sets the options and location.kind, and calls structure_handle_close() even on
- *  failure. Errors: those of mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
+/** Opens a structure in a caller-allocated handle. The caller first sets the options and location.kind, and calls
+ *  structure_handle_close() even on failure. Errors: those of mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms,
+                                                   struct mcomp_error *error);
 void structure_handle_close(struct mcomp_dict *dict);
 
-/** Finds or creates the structure, and updates its cached location. Only `count` of *args is an input. Errors: those of mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error);
+/** Finds or creates the structure, and updates its cached location. Only `count` of *args is an input. Errors: those of
+ *  mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms,
+                                              struct mcomp_error *error);
 
 /** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);
@@ -34,19 +37,22 @@ bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);
 /** Returns the cached location of a job queue, an event log, or part 0 of a dictionary. */
 struct wire_part dict_first_part(struct mcomp_dict *dict);
 
-/** dict_value_to_wire() converts a value for sending, borrowing its data. dict_check_value() checks that it may be stored. */
+/** dict_value_to_wire() converts a value for sending, borrowing its data. dict_check_value() checks that it may be
+ *  stored. */
 struct wire_value dict_value_to_wire(const struct mcomp_value *value);
-MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
+MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value,
+                                              struct err *err);
 
 /** The parts of dict_check_value() that need no open structure. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err);
+MUST_CHECK enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value,
+                                                   struct err *err);
 MUST_CHECK enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err);
 
 /** Checks the length of a dictionary key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err);
 
-/** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or restoring a dictionary must not lose them.
- *  Call it before other threads use the handle. */
+/** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or
+ *  restoring a dictionary must not lose them. Call it before other threads use the handle. */
 void dict_allow_malformed(struct mcomp_dict *dict);
 struct mcomp_jobs;
 void jobs_allow_malformed(struct mcomp_jobs *jobs);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The directory has each part's address and range, and the ids follow from the seed. So a lookup opens only the parts that failed, or else the first, and does
- * not depend on the nodes of the others. */
+/* The directory has each part's address and range, and the ids follow from the seed. So a lookup opens only the parts
+ * that failed, or else the first, and does not depend on the nodes of the others. */
 #include "client/structures/ranged.h"
 
 #include <stdlib.h>
@@ -25,7 +25,8 @@ static const char *dict_name(const struct ranged_lookup *lookup)
     return lookup->dict->region + strlen(REGION_DICT_PREFIX);
 }
 
-/** Returns the epoch of the region's node in which the region is known to exist. Errors: ABORTED if it no longer does. */
+/** Returns the epoch of the region's node in which the region is known to exist. Errors: ABORTED if it no longer
+ *  does. */
 static enum mcomp_status fetch_epoch(struct ranged_lookup *lookup, const struct region_entry *entry, uint64_t *epoch)
 {
     uint32_t node = (uint32_t)(entry->info.address / mcomp_segment_size(lookup->call.grid));
@@ -39,27 +40,38 @@ static enum mcomp_status fetch_epoch(struct ranged_lookup *lookup, const struct 
     return status == MCOMP_NOT_FOUND ? (lookup->call.error->status = MCOMP_ABORTED) : status;
 }
 
-/** Opens a part, and records the seed. With `create`, an empty part is initialized. Errors: NOT_FOUND if it is empty; ABORTED if its entry is out of date. */
-static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index, bool create, struct mcomp_dict_state *state)
+/** Opens a part, and records the seed. With `create`, an empty part is initialized. Errors: NOT_FOUND if it is empty;
+ *  ABORTED if its entry is out of date. */
+static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index, bool create,
+                                   struct mcomp_dict_state *state)
 {
     const struct region_entry *entry = lookup->parts.entry[index];
     struct mcomp_error *error = lookup->call.error;
-    struct wire_part part = {entry->info.address, entry->info.bytes, create && lookup->seed ? hash_range_toggle_id(entry->range, lookup->seed) : 0};
-    struct open_part_args args = {.create = create, .kind = LOCATION_DICT, .cache = lookup->dict->cache, .range = entry->range, .count = lookup->count};
+    struct wire_part part = {entry->info.address, entry->info.bytes,
+                             create && lookup->seed ? hash_range_toggle_id(entry->range, lookup->seed) : 0};
+    struct open_part_args args = {.create = create,
+                                  .kind = LOCATION_DICT,
+                                  .cache = lookup->dict->cache,
+                                  .range = entry->range,
+                                  .count = lookup->count};
     enum mcomp_status status = fetch_epoch(lookup, entry, &args.region_epoch);
     if (status == MCOMP_OK)
         status = dict_open_part(lookup->call.grid, &part, &args, region_io_remaining_ms(lookup->deadline_ns), error);
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND && create ? (error->status = MCOMP_ABORTED) : status;
     if (!hash_range_equals(args.found_range, entry->range))
-        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the region %s has another hash range than its directory entry", entry->info.name);
+        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
+                         "the region %s has another hash range than its directory entry", entry->info.name);
     if (args.state.cache != lookup->dict->cache)
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "%s is a %s: open it with%s the option `cache`", dict_name(lookup),
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                         "%s is a %s: open it with%s the option `cache`", dict_name(lookup),
                          args.state.cache ? "cache" : "dictionary", args.state.cache ? "" : "out");
     uint64_t seed = hash_range_toggle_id(entry->range, part.id);
     if (lookup->seed && seed != lookup->seed)
-        return error_set(error, MCOMP_DATA_LOSS, 0, MCOMP_NO_NODE, "the region %s holds a part of another dictionary than %s: restore the dictionary from a "
-                         "snapshot, or drop it", entry->info.name, dict_name(lookup));
+        return error_set(error, MCOMP_DATA_LOSS, 0, MCOMP_NO_NODE,
+                         "the region %s holds a part of another dictionary than %s: restore the dictionary from a "
+                         "snapshot, or drop it",
+                         entry->info.name, dict_name(lookup));
     lookup->seed = seed;
     *state = args.state;
     return MCOMP_OK;
@@ -75,7 +87,8 @@ static enum mcomp_status find_seed(struct ranged_lookup *lookup)
     if (status != MCOMP_NOT_FOUND)
         return status;
     if (lookup->dict->must_exist)
-        return error_set(lookup->call.error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no dictionary %s", dict_name(lookup));
+        return error_set(lookup->call.error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no dictionary %s",
+                         dict_name(lookup));
     return open_part(lookup, 0, true, &ignored);
 }
 
@@ -111,9 +124,11 @@ static enum mcomp_status open_parts(struct ranged_lookup *lookup)
 static struct part_location locate_part(const struct ranged_lookup *lookup, uint32_t index)
 {
     const struct region_entry *entry = lookup->parts.entry[index];
-    return (struct part_location){.part = {entry->info.address, entry->info.bytes, hash_range_toggle_id(entry->range, lookup->seed)}, .is_ranged = true,
-                                  .range = entry->range,
-                                  .number = region_parse_part_name(entry->info.name, NULL)};
+    return (struct part_location){
+        .part = {entry->info.address, entry->info.bytes, hash_range_toggle_id(entry->range, lookup->seed)},
+        .is_ranged = true,
+        .range = entry->range,
+        .number = region_parse_part_name(entry->info.name, NULL)};
 }
 
 static enum mcomp_status store_location(const struct ranged_lookup *lookup, uint32_t stale_count)
@@ -129,11 +144,15 @@ static enum mcomp_status store_location(const struct ranged_lookup *lookup, uint
     return MCOMP_OK;
 }
 
-enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
+enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
+                                struct mcomp_error *error)
 {
     uint32_t stale_count = location_stale_count(&dict->location);
-    struct ranged_lookup lookup = {.dict = dict, .call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error},
-                                   .deadline_ns = deadline_ns, .count = args->count};
+    struct ranged_lookup lookup = {
+        .dict = dict,
+        .call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error},
+        .deadline_ns = deadline_ns,
+        .count = args->count};
     struct region_directory directory = {0};
     struct err err;
     enum mcomp_status status = region_load_directory(&lookup.call, &directory);
@@ -141,7 +160,8 @@ enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *
         status = region_set_error(&lookup.call, &err);
     if (status == MCOMP_NOT_FOUND || (status == MCOMP_OK && !lookup.parts.is_ranged)) {
         atomic_store(&dict->is_ranged, false);
-        status = error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "%s was dropped, or an older snapshot was restored", dict_name(&lookup));
+        status = error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "%s was dropped, or an older snapshot was restored",
+                           dict_name(&lookup));
     }
     if (status == MCOMP_OK)
         status = open_parts(&lookup);

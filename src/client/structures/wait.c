@@ -9,7 +9,9 @@
 #define NS_PER_MS UINT64_C(1000000)
 #define REQUEST_WAIT_MS 20000u /* longest time that a node waits in one request */
 #define RETRY_PAUSE_MS 200u
-#define OUTCOME_MS 250u /* extra timeout for a waiting request; must exceed the time that a call reserves for resolving its outcome (txn_run.c) */
+/* extra timeout for a waiting request; must exceed the time that a call reserves for resolving its outcome
+ * (txn_run.c) */
+#define OUTCOME_MS 250u
 
 uint64_t long_wait_deadline_ns(uint32_t wait_ms)
 {

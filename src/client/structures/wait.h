@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long waits of workers and log readers, which span many requests and survive outages. A wait is represented by its monotonic deadline,
- *  `until_ns`. */
+/** Long waits of workers and log readers, which span many requests and survive outages. A wait is represented by its
+ *  monotonic deadline, `until_ns`. */
 #ifndef CLIENT_STRUCTURES_WAIT_H
 #define CLIENT_STRUCTURES_WAIT_H
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Takes a worker's jobs, and stops it.
  *
- *  With one job queue, the take itself waits on the node. With several, a waiting take could deliver a job from each, so the worker tries them in order
- *  without waiting, and then sleeps until a JobWait on one of them is answered. */
+ *  With one job queue, the take itself waits on the node. With several, a waiting take could deliver a job from each,
+ *  so the worker tries them in order without waiting, and then sleeps until a JobWait on one of them is answered. */
 #include "client/structures/worker.h"
 
 #include <poll.h>
@@ -87,7 +87,8 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion)
     }
 }
 
-/** Sends a take. Its timeout lasts as long as the caller's wait, because a take that timed out during an outage might have obtained a job. */
+/** Sends a take. Its timeout lasts as long as the caller's wait, because a take that timed out during an outage might
+ *  have obtained a job. */
 static void start_take(struct job_source *source, uint64_t until_ns, uint32_t timeout_ms)
 {
     struct mcomp_worker *worker = source->worker;
@@ -98,13 +99,15 @@ static void start_take(struct job_source *source, uint64_t until_ns, uint32_t ti
     if (source->has_moved)
         status = mcomp_jobs_refresh(source->jobs, SLOW_NODE_MS, &error);
     if (status == MCOMP_OK)
-        status = mcomp_queue_jobs_take(worker->queue, source->jobs, wait_ms, worker->options.lease_ms, &source->job, timeout_ms, on_take_done, source, &error);
+        status = mcomp_queue_jobs_take(worker->queue, source->jobs, wait_ms, worker->options.lease_ms, &source->job,
+                                       timeout_ms, on_take_done, source, &error);
     source->is_taking = status == MCOMP_OK;
     if (status != MCOMP_OK)
         record_failure(source, status, &error);
 }
 
-/** Sends a JobWait, unless one is in flight or the source is pausing. For a node that was down, it does not wait, and only tests whether it is back. */
+/** Sends a JobWait, unless one is in flight or the source is pausing. For a node that was down, it does not wait, and
+ *  only tests whether it is back. */
 static void start_wait(struct job_source *source, uint32_t timeout_ms)
 {
     struct mcomp_worker *worker = source->worker;
@@ -117,7 +120,9 @@ static void start_wait(struct job_source *source, uint32_t timeout_ms)
     source->wait.part = &source->part_message;
     source->wait.wait_ms = source->is_down ? 0 : long_wait_next_request_ms(NEVER);
     source->query = query_create(WIRE_OP_JOB_WAIT, &source->wait, NULL, NULL);
-    struct submission submission = {.kind = WIRE_OP_JOB_WAIT, .node = split_node(&worker->grid->segment, source->part.address), .query = &source->query};
+    struct submission submission = {.kind = WIRE_OP_JOB_WAIT,
+                                    .node = split_node(&worker->grid->segment, source->part.address),
+                                    .query = &source->query};
     timeout_ms = long_wait_extend_timeout(worker->grid, timeout_ms, source->wait.wait_ms);
     enum mcomp_status status = submit_async(worker->queue, &submission, timeout_ms, on_wait_done, source, &error);
     source->is_waiting = status == MCOMP_OK;
@@ -125,10 +130,12 @@ static void start_wait(struct job_source *source, uint32_t timeout_ms)
         record_failure(source, status, &error);
 }
 
-/** Sends pending requests, and handles responses. Returns after the first activity, when the worker is stopped, or at `until_ns`. */
+/** Sends pending requests, and handles responses. Returns after the first activity, when the worker is stopped, or at
+ *  `until_ns`. */
 static void run_queue(struct mcomp_worker *worker, uint64_t until_ns)
 {
-    struct pollfd fds[] = {{.fd = mcomp_queue_fd(worker->queue), .events = POLLIN}, {.fd = worker->stop_fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = mcomp_queue_fd(worker->queue), .events = POLLIN},
+                           {.fd = worker->stop_fd, .events = POLLIN}};
     mcomp_queue_flush(worker->queue);
     (void)poll(fds, 2, (int)earlier(long_wait_remaining_ms(until_ns), INT32_MAX));
     (void)mcomp_queue_run(worker->queue, 0);
@@ -148,7 +155,8 @@ static bool is_unreachable(struct job_source *source)
     return jobs_node_is_unreachable(source->worker->queue, &part);
 }
 
-/** Returns the jobs that were taken but not handed out, without counting their attempts. If that fails, their leases expire. */
+/** Returns the jobs that were taken but not handed out, without counting their attempts. If that fails, their leases
+ *  expire. */
 static void return_unused_jobs(struct mcomp_worker *worker)
 {
     for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
@@ -158,8 +166,8 @@ static void return_unused_jobs(struct mcomp_worker *worker)
     }
 }
 
-/** Ends the takes in flight. A take may already have obtained a job, so this waits for its outcome, unless its node is unreachable. A silent node gets the
- *  grace period, but at least WORKER_FINISH_MS. */
+/** Ends the takes in flight. A take may already have obtained a job, so this waits for its outcome, unless its node is
+ *  unreachable. A silent node gets the grace period, but at least WORKER_FINISH_MS. */
 static void abandon_takes(struct mcomp_worker *worker)
 {
     uint64_t earliest_end_ns = after_ms(WORKER_FINISH_MS);
@@ -193,7 +201,8 @@ static void take_from_one(struct mcomp_worker *worker, uint64_t until_ns, uint32
             run_queue(worker, NEVER);
         while (source->is_down && !is_stopped(worker) && clock_mono_ns() < earlier(source->retry_ns, until_ns))
             run_queue(worker, earlier(source->retry_ns, until_ns));
-    } while (!is_stopped(worker) && !find_result(worker) && (clock_mono_ns() < until_ns || (source->has_moved && !source->is_down)));
+    } while (!is_stopped(worker) && !find_result(worker) &&
+             (clock_mono_ns() < until_ns || (source->has_moved && !source->is_down)));
 }
 
 /** Tries to take a job without waiting for one. If the node is unreachable or slow, leaves the take in flight. */
@@ -208,7 +217,8 @@ static void try_source(struct job_source *source, uint64_t until_ns, uint32_t ti
             if (is_unreachable(source))
                 return;
         }
-    } while (source->has_moved && !source->is_taking && !source->is_down && source->status == MCOMP_OK && !is_stopped(worker));
+    } while (source->has_moved && !source->is_taking && !source->is_down && source->status == MCOMP_OK &&
+             !is_stopped(worker));
 }
 
 static bool are_all_down(const struct mcomp_worker *worker)
@@ -227,7 +237,8 @@ static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint3
         uint64_t wake_ns = is_over ? NEVER : until_ns;
         if (is_over && !has_take_in_flight(worker))
             return;
-        for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !is_over; source++) {
+        for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !is_over;
+             source++) {
             start_wait(source, timeout_ms);
             if (!source->is_waiting && !source->is_taking)
                 wake_ns = earlier(wake_ns, source->retry_ns);
@@ -241,7 +252,8 @@ static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, ui
     bool try_all = are_all_down(worker); /* there is no healthy queue to hold up */
     do {
         worker->has_event = false;
-        for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !find_result(worker) && !is_stopped(worker); source++) {
+        for (struct job_source *source = worker->sources;
+             source < worker->sources + worker->count && !find_result(worker) && !is_stopped(worker); source++) {
             if (source->is_down && !try_all)
                 start_wait(source, timeout_ms);
             else if (!source->is_taking)
@@ -264,7 +276,8 @@ static enum mcomp_status hand_out_job(struct job_source *source, struct mcomp_jo
 }
 
 /** Reports why no job is handed out. `failed` is the source with an error, or NULL. */
-static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_source *failed, struct mcomp_error *error)
+static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_source *failed,
+                                       struct mcomp_error *error)
 {
     if (!failed && !are_all_down(worker))
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no job that can be taken now");
@@ -275,8 +288,8 @@ static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_s
     return failed->error.status;
 }
 
-enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms, struct mcomp_job *job, size_t *queue, uint32_t timeout_ms,
-                                    struct mcomp_error *error)
+enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms, struct mcomp_job *job, size_t *queue,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < worker->count && status == MCOMP_OK; i++)
@@ -313,14 +326,16 @@ static enum mcomp_status open_descriptors(struct mcomp_worker *worker, struct mc
     return error_from(error, MCOMP_NO_NODE, &err);
 }
 
-enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t count, const struct mcomp_worker_options *options, struct mcomp_worker **worker,
+enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t count,
+                                    const struct mcomp_worker_options *options, struct mcomp_worker **worker,
                                     struct mcomp_error *error)
 {
     if (count == 0)
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a worker needs at least one job queue");
     for (size_t i = 1; i < count; i++)
         if (queues[i]->structure.grid != queues[0]->structure.grid)
-            return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the job queues belong to different grid handles: open them with the same one");
+            return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                             "the job queues belong to different grid handles: open them with the same one");
     struct mcomp_worker *created = calloc(1, sizeof *created + count * sizeof *created->sources);
     if (!created)
         return error_memory(error);
@@ -329,7 +344,8 @@ enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t cou
         created->options = *options;
     if (created->options.grace_ms == 0)
         created->options.grace_ms = DEFAULT_GRACE_MS;
-    created->options.grace_ms = (uint32_t)earlier(created->options.grace_ms, INT32_MAX); /* the time left must differ from MCOMP_NO_TIMEOUT */
+    /* the time left must differ from MCOMP_NO_TIMEOUT */
+    created->options.grace_ms = (uint32_t)earlier(created->options.grace_ms, INT32_MAX);
     atomic_init(&created->grace_end_ns, NEVER);
     created->count = count;
     for (size_t i = 0; i < count; i++) {

@@ -30,15 +30,15 @@ struct job_source {
 };
 
 struct mcomp_worker {
-    struct mcomp *grid;            /* borrowed */
+    struct mcomp *grid; /* borrowed */
     struct mcomp_worker_options options;
     struct mcomp_queue *queue;     /* owned; runs only during the worker's calls */
     _Atomic uint64_t grace_end_ns; /* NEVER until the worker is stopped */
     int stop_fd;                   /* eventfd that stays readable once the worker is stopped */
-    int watchdog_fd;               /* eventfd that is signalled on each stop, and read by the watchdog of mcomp_worker_run() */
-    bool has_event;                /* a response has arrived that calls for another look at the queues */
+    int watchdog_fd; /* eventfd that is signalled on each stop, and read by the watchdog of mcomp_worker_run() */
+    bool has_event;  /* a response has arrived that calls for another look at the queues */
     size_t count;
-    struct job_source sources[];   /* in order of priority */
+    struct job_source sources[]; /* in order of priority */
 };
 
 #endif

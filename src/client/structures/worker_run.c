@@ -22,7 +22,8 @@ static bool check_grace(struct worker_loop *loop)
     if (mcomp_worker_time_left_ms(loop->worker) > 0)
         return !loop->has_ended;
     if (loop->jobs)
-        (void)!mcomp_jobs_retry(loop->jobs, &loop->job, 0, 1, MCOMP_TIMEOUT_DEFAULT, NULL); /* if this fails, mcomp_jobs_close() tries again */
+        /* if this fails, mcomp_jobs_close() tries again */
+        (void)!mcomp_jobs_retry(loop->jobs, &loop->job, 0, 1, MCOMP_TIMEOUT_DEFAULT, NULL);
     loop->jobs = NULL;
     return false;
 }
@@ -59,9 +60,10 @@ static bool end_job(struct worker_loop *loop)
     return is_owned;
 }
 
-/** Completes the job, or retries it if there is a `reason`. Waits out an outage until the grace period ends; the job's token makes repeating safe. */
-static enum mcomp_status finish_job(struct mcomp_worker *worker, struct mcomp_jobs *jobs, const struct mcomp_job *job, const char *reason,
-                                    struct mcomp_error *error)
+/** Completes the job, or retries it if there is a `reason`. Waits out an outage until the grace period ends; the job's
+ *  token makes repeating safe. */
+static enum mcomp_status finish_job(struct mcomp_worker *worker, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                    const char *reason, struct mcomp_error *error)
 {
     bool is_interrupted = reason && mcomp_worker_time_left_ms(worker) == 0;
     enum mcomp_status status;
@@ -71,18 +73,22 @@ static enum mcomp_status finish_job(struct mcomp_worker *worker, struct mcomp_jo
         else if (is_interrupted)
             status = mcomp_jobs_retry(jobs, job, 0, 1, WORKER_FINISH_MS, error);
         else
-            status = mcomp_jobs_retry_with_error(jobs, job, mcomp_backoff_ms(&worker->options.backoff, job->attempts), reason, WORKER_FINISH_MS, error);
-    } while ((long_wait_is_outage(status) || status == MCOMP_ABORTED) && long_wait_pause_for_retry(atomic_load(&worker->grace_end_ns)));
+            status = mcomp_jobs_retry_with_error(jobs, job, mcomp_backoff_ms(&worker->options.backoff, job->attempts),
+                                                 reason, WORKER_FINISH_MS, error);
+    } while ((long_wait_is_outage(status) || status == MCOMP_ABORTED) &&
+             long_wait_pause_for_retry(atomic_load(&worker->grace_end_ns)));
     return status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* an earlier request succeeded, or the lease has expired */
 }
 
-static enum mcomp_status process_jobs(struct worker_loop *loop, mcomp_worker_handler handler, void *arg, struct mcomp_error *error)
+static enum mcomp_status process_jobs(struct worker_loop *loop, mcomp_worker_handler handler, void *arg,
+                                      struct mcomp_error *error)
 {
     struct mcomp_worker *worker = loop->worker;
     struct mcomp_job job = {0};
     enum mcomp_status status;
     size_t queue = 0;
-    while ((status = mcomp_worker_take(worker, MCOMP_NO_TIMEOUT, &job, &queue, MCOMP_TIMEOUT_DEFAULT, error)) == MCOMP_OK) {
+    while ((status = mcomp_worker_take(worker, MCOMP_NO_TIMEOUT, &job, &queue, MCOMP_TIMEOUT_DEFAULT, error)) ==
+           MCOMP_OK) {
         struct mcomp_jobs *jobs = worker->sources[queue].jobs;
         bool is_started = begin_job(loop, jobs, &job);
         const char *reason = is_started ? handler(arg, &job, queue) : "the worker was stopped";
@@ -93,7 +99,8 @@ static enum mcomp_status process_jobs(struct worker_loop *loop, mcomp_worker_han
     return status == MCOMP_CANCELLED ? MCOMP_OK : status;
 }
 
-enum mcomp_status mcomp_worker_run(struct mcomp_worker *worker, mcomp_worker_handler handler, void *arg, struct mcomp_error *error)
+enum mcomp_status mcomp_worker_run(struct mcomp_worker *worker, mcomp_worker_handler handler, void *arg,
+                                   struct mcomp_error *error)
 {
     struct worker_loop loop = {.worker = worker, .lock = PTHREAD_MUTEX_INITIALIZER};
     pthread_t watchdog;

@@ -71,10 +71,12 @@ static bool may_have_expired(const struct session *session)
     uint64_t idle_ns = conn->queue->now_ns - session->contact_ns;
     if (conn->queue->now_ns < session->contact_ns)
         return false;
-    return idle_ns > COLLECTOR_REOPEN_NS || (idle_ns > SESSION_LOST_NS && (session->epoch != conn->epoch || conn->state != CONN_READY));
+    return idle_ns > COLLECTOR_REOPEN_NS ||
+           (idle_ns > SESSION_LOST_NS && (session->epoch != conn->epoch || conn->state != CONN_READY));
 }
 
-/** Returns a session with a free lane, or NULL. Sets *args if one is being opened. Reopens idle sessions that may have expired. */
+/** Returns a session with a free lane, or NULL. Sets *args if one is being opened. Reopens idle sessions that may have
+ *  expired. */
 static struct session *find_usable_session(struct conn *conn, bool *args)
 {
     *args = false;
@@ -171,13 +173,15 @@ static void on_session_failed(struct piece *piece, enum mcomp_outcome outcome, c
     conn->queue->on_session(conn, false);
 }
 
-/** Keeps a rejected OpenSession from pausing the connection: a node that is out of sessions can still serve other requests. */
+/** Keeps a rejected OpenSession from pausing the connection: a node that is out of sessions can still serve other
+ *  requests. */
 static bool session_may_wait(const struct piece *piece UNUSED)
 {
     return false;
 }
 
-static const struct role role_session = {.done = on_session_opened, .failed = on_session_failed, .may_wait = session_may_wait};
+static const struct role role_session = {
+    .done = on_session_opened, .failed = on_session_failed, .may_wait = session_may_wait};
 
 /* ---- lanes ---- */
 

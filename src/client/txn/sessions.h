@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Sessions and lanes, which give a queue's transactions their ids on a node.
  *
- *  A lane holds one transaction at a time. A session is a group of LANES lanes. It is opened on a node at first use, and more are opened as
- *  concurrency grows. To keep outcomes unambiguous, a lane's next sequence number is used only after its previous transaction has finished
- *  on all participants (lane_release(…, true)). Otherwise the whole session is abandoned, and the node eventually collects it (lane_release(…,
- *  false)). */
+ *  A lane holds one transaction at a time. A session is a group of LANES lanes. It is opened on a node at first use,
+ *  and more are opened as concurrency grows. To keep outcomes unambiguous, a lane's next sequence number is used only
+ *  after its previous transaction has finished on all participants (lane_release(…, true)). Otherwise the whole session
+ *  is abandoned, and the node eventually collects it (lane_release(…, false)). */
 #ifndef CLIENT_TXN_SESSIONS_H
 #define CLIENT_TXN_SESSIONS_H
 
@@ -12,8 +12,8 @@
 #include "core/txn/collector.h"
 #include "core/txn/lane.h"
 
-/* A session is reopened if its connection was lost and it has been idle this long, well within COLLECTOR_LOST_NS. The node returns the same
- * session if it still has it. */
+/* A session is reopened if its connection was lost and it has been idle this long, well within COLLECTOR_LOST_NS. The
+ * node returns the same session if it still has it. */
 #define SESSION_LOST_NS 2000000000u
 
 enum session_state { SESSION_OPENING, SESSION_OPEN, SESSION_DEAD };
@@ -26,7 +26,7 @@ struct lane {
 };
 
 struct session {
-    struct session *next;    /* in the connection's list */
+    struct session *next; /* in the connection's list */
     struct conn *conn;
     struct lane *free_lanes; /* lanes without a transaction; valid in state SESSION_OPEN */
     uint64_t generation;     /* assigned by the node; valid in state SESSION_OPEN */
@@ -40,8 +40,8 @@ struct session {
     struct lane lanes[LANES];
 };
 
-/** Returns true if the next lane_acquire() will succeed. Otherwise tries to open another session. If sessions_pending_request() then returns a request,
- *  queue->on_session() is called when that completes. */
+/** Returns true if the next lane_acquire() will succeed. Otherwise tries to open another session. If
+ *  sessions_pending_request() then returns a request, queue->on_session() is called when that completes. */
 bool conn_has_free_lane(struct conn *conn);
 
 /** Acquires a free lane of an open session, and advances its sequence number. */
@@ -57,13 +57,15 @@ static inline struct lane *session_acquire_lane(struct session *session)
 /** Acquires the lane that conn_has_free_lane() has just found. */
 struct lane *lane_acquire(struct conn *conn);
 
-/** Returns true if the session has a free lane, and was in contact so recently that it cannot have expired. `now_ns` may lag by a tick. */
+/** Returns true if the session has a free lane, and was in contact so recently that it cannot have expired. `now_ns`
+ *  may lag by a tick. */
 static inline bool session_is_ready(const struct session *session, uint64_t now_ns)
 {
     return session->free_lanes && session->state == SESSION_OPEN && now_ns < session->contact_ns + SESSION_LOST_NS;
 }
 
-/** Acquires a lane of a recently used session. Returns NULL if there is none; conn_has_free_lane() may still find or open another. */
+/** Acquires a lane of a recently used session. Returns NULL if there is none; conn_has_free_lane() may still find or
+ *  open another. */
 static inline struct lane *lane_try_acquire(struct conn *conn, uint64_t now_ns)
 {
     struct session *session = conn->sessions.recent;
@@ -87,7 +89,8 @@ static inline struct lane_id lane_id(const struct lane *lane)
 /** Unlinks and frees a session that has no lane in use and no request in flight. */
 void session_free(struct session *session);
 
-/** Releases a lane. Set `finished` only if no node can query its transaction any more; otherwise the session is abandoned. */
+/** Releases a lane. Set `finished` only if no node can query its transaction any more; otherwise the session is
+ *  abandoned. */
 static inline void lane_release(struct lane *lane, bool finished)
 {
     struct session *session = lane->session;
@@ -130,7 +133,8 @@ static inline const struct err *sessions_error(const struct conn *conn)
 /** Returns the OpenSession request in flight, or NULL. */
 const struct piece *sessions_pending_request(const struct conn *conn);
 
-/** Frees the sessions when the queue closes. Tells the node, best effort and without blocking, that it may discard the idle ones. */
+/** Frees the sessions when the queue closes. Tells the node, best effort and without blocking, that it may discard the
+ *  idle ones. */
 void sessions_close(struct conn *conn);
 
 #endif

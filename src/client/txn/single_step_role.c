@@ -63,5 +63,6 @@ static void on_deadline(struct op *op, bool cancelled)
     role_run.on_time(op, cancelled);
 }
 
-/* `done` is not needed, since handling the response either completes or promotes the step. Sending a step allocates no memory. */
+/* `done` is not needed, since handling the response either completes or promotes the step. Sending a step allocates no
+ * memory. */
 const struct role role_step = {.failed = on_failed, .lost = on_lost, .on_time = on_deadline};

@@ -30,8 +30,10 @@ static void add_item(struct line_set *lines, const struct txn_item *item)
 }
 _Static_assert(TURN_WORDS * 64 == 1u << 10, "the upper 10 bits of a product choose one");
 
-/** Adds one synthetic line per dictionary or queue step, derived from its key, so that steps on the same key are serialized. */
-static void add_steps(struct line_set *all, struct line_set *changed, const struct txn_steps *steps, const struct txn_share *share)
+/** Adds one synthetic line per dictionary or queue step, derived from its key, so that steps on the same key are
+ *  serialized. */
+static void add_steps(struct line_set *all, struct line_set *changed, const struct txn_steps *steps,
+                      const struct txn_share *share)
 {
     for (uint32_t i = 0; steps && i < steps->count; i++) {
         const struct txn_step *step = &steps->step[i];
@@ -43,7 +45,8 @@ static void add_steps(struct line_set *all, struct line_set *changed, const stru
     }
 }
 
-static void add_share(struct line_set *all, struct line_set *changed, const struct mcomp_txn *txn, const struct txn_share *share)
+static void add_share(struct line_set *all, struct line_set *changed, const struct mcomp_txn *txn,
+                      const struct txn_share *share)
 {
     const struct txn_item *items = share->more ? share->more : share->few;
     add_steps(all, changed, txn->steps, share);
@@ -76,7 +79,8 @@ static void lines_intersect(struct line_set *lines, const struct line_set *other
         lines->bits[i] &= other->bits[i];
 }
 
-void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)
+void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node,
+                                  uint64_t now_ns)
 {
     struct line_set all = {0}, changed = {0};
     for (uint32_t i = 0; i < txn->share_count; i++) {
@@ -116,12 +120,14 @@ static void wake_queue(const struct mcomp_queue *queue)
 
 /* ---- turns ---- */
 
-/** Unblocks every waiting transaction that conflicts with no earlier one. Two transactions conflict if one changes a line that the other touches. */
+/** Unblocks every waiting transaction that conflicts with no earlier one. Two transactions conflict if one changes a
+ *  line that the other touches. */
 static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *queue)
 {
     struct line_set all = {0}, changed = {0};
     for (struct txn_turn *turn = turns->first; turn; turn = turn->next) {
-        if (!atomic_load_explicit(&turn->granted, memory_order_relaxed) && !lines_overlap(&turn->all, &changed) && !lines_overlap(&turn->changed, &all)) {
+        if (!atomic_load_explicit(&turn->granted, memory_order_relaxed) && !lines_overlap(&turn->all, &changed) &&
+            !lines_overlap(&turn->changed, &all)) {
             atomic_store_explicit(&turn->granted, true, memory_order_release);
             if (turn->queue == queue)
                 op_set_deadline(turn->op, 0);

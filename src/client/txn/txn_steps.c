@@ -27,7 +27,8 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
         steps = txn->steps = calloc(1, sizeof *steps);
     if (steps && steps->count == STEPS_MAX) {
         free(step->message);
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a transaction changes dictionaries and queues at most %u times", STEPS_MAX);
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "a transaction changes dictionaries and queues at most %u times", STEPS_MAX);
     }
     if (steps && steps->count == steps->capacity) {
         uint32_t capacity = steps->capacity ? steps->capacity * 2 : 4;
@@ -44,18 +45,26 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
-                              struct mcomp_error *error)
+enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location,
+                                  const struct wire_step *step, const struct dict_outputs *outputs,
+                                  struct mcomp_error *error)
 {
-    struct txn_step added = {.location = location, .hash = location_hash_key(step->key, step->key_bytes), .sum = outputs->value, .number = outputs->number,
-                            .result = outputs->result, .has_version = step->has_version, .message = malloc(wire_step_max_bytes(step))};
+    struct txn_step added = {.location = location,
+                             .hash = location_hash_key(step->key, step->key_bytes),
+                             .sum = outputs->value,
+                             .number = outputs->number,
+                             .result = outputs->result,
+                             .has_version = step->has_version,
+                             .message = malloc(wire_step_max_bytes(step))};
     added.bytes = added.message ? (size_t)(wire_step_put(added.message, step) - added.message) : 0;
     return add_step(txn, &added, error);
 }
 
-enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step, struct mcomp_error *error)
+enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location,
+                                  const struct jobs_step *step, struct mcomp_error *error)
 {
-    struct txn_step added = {.location = location, .number = step->results.number, .added = step->results.added, .part_id = step->queue_id};
+    struct txn_step added = {
+        .location = location, .number = step->results.number, .added = step->results.added, .part_id = step->queue_id};
     added.message = jobs_pack_step(step, &added.bytes);
     return add_step(txn, &added, error);
 }
@@ -70,7 +79,8 @@ static bool is_first_in_region(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
-/** Computes the size of each node's steps, and checks the size of each request. A node closes the connection of a client that sends more than max_message. */
+/** Computes the size of each node's steps, and checks the size of each request. A node closes the connection of a
+ *  client that sends more than max_message. */
 static enum mcomp_status check_request_sizes(struct mcomp_txn *txn, struct mcomp_error *error)
 {
     const struct txn_steps *steps = txn->steps;
@@ -82,8 +92,9 @@ static enum mcomp_status check_request_sizes(struct mcomp_txn *txn, struct mcomp
         uint64_t bytes = share->bytes + share->step_bytes;
         if (bytes > max_message)
             return error_set(error, MCOMP_INVALID_ARGUMENT, 0, share->node,
-                             "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64 " (max_message)", bytes, share->node,
-                             max_message);
+                             "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64
+                             " (max_message)",
+                             bytes, share->node, max_message);
     }
     return MCOMP_OK;
 }
@@ -104,7 +115,8 @@ enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *er
             return error_memory(error);
     }
     if (txn->wait_ms)
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a transaction that changes dictionaries or queues cannot wait");
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "a transaction that changes dictionaries or queues cannot wait");
     return check_request_sizes(txn, error);
 }
 
@@ -182,7 +194,8 @@ static void put_item(struct item_message *output, const struct txn_item *item)
 }
 
 /** Converts all items of one kind. Returns their list, and sets *count to its length. */
-static void *put_items_of_kind(struct share_request *message, struct txn_share *share, enum txn_item_kind kind, uint32_t *used, size_t *count)
+static void *put_items_of_kind(struct share_request *message, struct txn_share *share, enum txn_item_kind kind,
+                               uint32_t *used, size_t *count)
 {
     void **list = message->list + *used;
     const struct txn_item *items = share_items(share);
@@ -278,7 +291,8 @@ static bool build_vote_request(struct share_request *message, const struct txn_v
     return message->participant_messages && message->participants;
 }
 
-uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote, uint32_t *bytes)
+uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote,
+                          uint32_t *bytes)
 {
     struct share_request *message = calloc(1, sizeof *message);
     uint8_t *frame = NULL;
@@ -311,7 +325,8 @@ static void store_step_result(struct txn_steps *steps, const struct txn_step *st
     if (step->number)
         *step->number = result->number;
     if (step->result)
-        *step->result = (struct wire_dict_result){.found = result->found, .value = sum, .stored_version = result->version, .number = result->number};
+        *step->result = (struct wire_dict_result){
+            .found = result->found, .value = sum, .stored_version = result->version, .number = result->number};
     if (step->added)
         *step->added = !result->found;
 }
@@ -333,19 +348,22 @@ static uint32_t count_share_steps(const struct txn_steps *steps, const struct tx
     return count;
 }
 
-bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result, struct wire_blob *answer)
+bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result,
+                             struct wire_blob *answer)
 {
     struct txn_steps *steps = txn->steps;
     const Mcomp__V1__TransactionResult *full = result->full;
     uint32_t first = next_step_index(steps, share, 0), number = first;
     *answer = result->answer;
     if (full && full->n_steps > 0) {
-        for (size_t i = 0; i < full->n_steps && number < steps->count; i++, number = next_step_index(steps, share, number + 1))
+        for (size_t i = 0; i < full->n_steps && number < steps->count;
+             i++, number = next_step_index(steps, share, number + 1))
             store_step_result(steps, &steps->step[number], full->steps[i]);
         return count_share_steps(steps, share) == full->n_steps;
     }
     if (result->step.data)
-        return count_share_steps(steps, share) == 1 && decode_step_result(steps, first, result->step.data, result->step.bytes);
+        return count_share_steps(steps, share) == 1 &&
+               decode_step_result(steps, first, result->step.data, result->step.bytes);
     if (answer->bytes < share->answer_bytes)
         return false;
     /* The result came in a Resolve response, where the steps' results follow the items' data. */
@@ -353,7 +371,8 @@ bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *shar
     answer->bytes = share->answer_bytes;
     for (; number < steps->count; number = next_step_index(steps, share, number + 1)) {
         uint64_t bytes;
-        if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) || !decode_step_result(steps, number, in.at, bytes))
+        if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) ||
+            !decode_step_result(steps, number, in.at, bytes))
             return false;
         in.at += bytes;
     }
@@ -363,18 +382,27 @@ bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *shar
 static const char *describe_refusal(int refusal)
 {
     switch (refusal) {
-    case MCOMP__V1__REFUSAL__REFUSAL_PRESENT: return "there is such a key";
-    case MCOMP__V1__REFUSAL__REFUSAL_ABSENT: return "there is no such key";
-    case MCOMP__V1__REFUSAL__REFUSAL_VERSION: return "the key has another version";
-    case MCOMP__V1__REFUSAL__REFUSAL_FULL: return "there is no room";
-    case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST: return "the job is done, or was given to another worker after its lease had ended";
-    case MCOMP__V1__REFUSAL__REFUSAL_TYPE: return "the value is not a number of this type";
-    case MCOMP__V1__REFUSAL__REFUSAL_RANGE: return "the sum does not fit into 64 bits";
-    default: return "the node does not say why";
+    case MCOMP__V1__REFUSAL__REFUSAL_PRESENT:
+        return "there is such a key";
+    case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
+        return "there is no such key";
+    case MCOMP__V1__REFUSAL__REFUSAL_VERSION:
+        return "the key has another version";
+    case MCOMP__V1__REFUSAL__REFUSAL_FULL:
+        return "there is no room";
+    case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST:
+        return "the job is done, or was given to another worker after its lease had ended";
+    case MCOMP__V1__REFUSAL__REFUSAL_TYPE:
+        return "the value is not a number of this type";
+    case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
+        return "the sum does not fit into 64 bits";
+    default:
+        return "the node does not say why";
     }
 }
 
-bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *share, const struct wire_txn_result *result)
+bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *share,
+                              const struct wire_txn_result *result)
 {
     uint32_t number = next_step_index(steps, share, 0);
     for (uint32_t i = 0; i < result->refused_step && number < steps->count; i++)
@@ -394,13 +422,20 @@ enum mcomp_status mcomp_txn_refused(const struct mcomp_txn *txn, size_t *step)
     if (step && refusal)
         *step = steps->refused;
     switch (refusal) {
-    case 0: return MCOMP_OK;
-    case MCOMP__V1__REFUSAL__REFUSAL_PRESENT: return MCOMP_ALREADY_EXISTS;
+    case 0:
+        return MCOMP_OK;
+    case MCOMP__V1__REFUSAL__REFUSAL_PRESENT:
+        return MCOMP_ALREADY_EXISTS;
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
-    case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST: return MCOMP_NOT_FOUND;
-    case MCOMP__V1__REFUSAL__REFUSAL_VERSION: return MCOMP_ABORTED;
-    case MCOMP__V1__REFUSAL__REFUSAL_FULL: return MCOMP_RESOURCE_EXHAUSTED;
-    case MCOMP__V1__REFUSAL__REFUSAL_RANGE: return MCOMP_INVALID_ARGUMENT;
-    default: return MCOMP_FAILED_PRECONDITION;
+    case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST:
+        return MCOMP_NOT_FOUND;
+    case MCOMP__V1__REFUSAL__REFUSAL_VERSION:
+        return MCOMP_ABORTED;
+    case MCOMP__V1__REFUSAL__REFUSAL_FULL:
+        return MCOMP_RESOURCE_EXHAUSTED;
+    case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
+        return MCOMP_INVALID_ARGUMENT;
+    default:
+        return MCOMP_FAILED_PRECONDITION;
     }
 }

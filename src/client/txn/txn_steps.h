@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Steps on dictionaries, job queues and event logs within a transaction, with or without ordinary items. For a standalone step, see
- *  dict_operation.h. */
+/** Steps on dictionaries, job queues and event logs within a transaction, with or without ordinary items. For a
+ *  standalone step, see dict_operation.h. */
 #ifndef CLIENT_TXN_TXN_STEPS_H
 #define CLIENT_TXN_TXN_STEPS_H
 
@@ -10,17 +10,19 @@
 /** One step of a transaction. */
 struct txn_step {
     struct structure_location *location; /* borrowed */
-    uint32_t hash;           /* location_hash_key() of its key, or 0 if it has none */
-    struct wire_part part;   /* location used in the last commit */
-    uint64_t part_id;        /* if not 0, the id that the part must have. For asynchronous commits only: a blocking one would look for it forever */
-    uint32_t node;           /* node of that part */
-    uint8_t *message;        /* owned; encoded Step, whose `part` is replaced when it is sent */
+    uint32_t hash;                       /* location_hash_key() of its key, or 0 if it has none */
+    struct wire_part part;               /* location used in the last commit */
+    /* if not 0, the id that the part must have. For asynchronous commits only: a blocking one would look for it
+     * forever */
+    uint64_t part_id;
+    uint32_t node;    /* node of that part */
+    uint8_t *message; /* owned; encoded Step, whose `part` is replaced when it is sent */
     size_t bytes;
-    struct mcomp_value *sum; /* receives the result of an add; may be NULL */
-    uint64_t *number;        /* receives the number of a new job or log entry; may be NULL */
+    struct mcomp_value *sum;         /* receives the result of an add; may be NULL */
+    uint64_t *number;                /* receives the number of a new job or log entry; may be NULL */
     struct wire_dict_result *result; /* receives `found`, `stored_version`, `number` and the sum; may be NULL */
-    int *added;              /* receives whether a job with a key was added; may be NULL */
-    bool has_version;        /* its condition is a version */
+    int *added;                      /* receives whether a job with a key was added; may be NULL */
+    bool has_version;                /* its condition is a version */
 };
 
 struct txn_steps {
@@ -31,8 +33,8 @@ struct txn_steps {
     struct txn_step *step;             /* owned */
 };
 
-/** Assigns each step to the current location of its structure, before sending. Errors: INVALID_ARGUMENT if the transaction is set to wait,
- *  or is too large; RESOURCE_EXHAUSTED. */
+/** Assigns each step to the current location of its structure, before sending. Errors: INVALID_ARGUMENT if the
+ *  transaction is set to wait, or is too large; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *error);
 
 /** Returns true if any step is on the node of `share`, which is one node's part of the transaction. */
@@ -47,16 +49,22 @@ struct txn_vote {
     const struct lane_participant *participants;
 };
 
-/** Encodes an Execute or Prepare with one node's steps and items, into a new allocation. Returns NULL if out of memory. */
-uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote, uint32_t *bytes);
+/** Encodes an Execute or Prepare with one node's steps and items, into a new allocation. Returns NULL if out of
+ *  memory. */
+uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote,
+                          uint32_t *bytes);
 
-/** Stores the results of one node's steps, and sets *answer to the data that its items read. Returns false if the response is malformed. */
-bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result, struct wire_blob *answer);
+/** Stores the results of one node's steps, and sets *answer to the data that its items read. Returns false if the
+ *  response is malformed. */
+bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result,
+                             struct wire_blob *answer);
 
 /** Records that the share's node refused a step. Returns false if the response is malformed. */
-bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *share, const struct wire_txn_result *result);
+bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *share,
+                              const struct wire_txn_result *result);
 
-/** Call after a failed commit. Returns true, and marks the structures as stale, if one of them must be looked up again or grown. */
+/** Call after a failed commit. Returns true, and marks the structures as stale, if one of them must be looked up again
+ *  or grown. */
 bool txn_steps_are_stale(struct mcomp_txn *txn, enum mcomp_status status);
 
 #endif

@@ -5,37 +5,42 @@
 
 #include "base/test_defects.h"
 
-#define TIMEOUT_TICKS_MIN 2u /* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
+/* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
+#define TIMEOUT_TICKS_MIN 2u
 
-#define PARTNER_WAIT_NS UINT64_C(30000000000) /* How long a process that has replayed its journal waits for a partner that makes no progress. */
+/* How long a process that has replayed its journal waits for a partner that makes no progress. */
+#define PARTNER_WAIT_NS UINT64_C(30000000000)
 
 /** The leader's view of one process. */
 struct process_state {
-    uint64_t last_token;           /* Newest token that the process has echoed, or 0. */
-    uint64_t required_token;  /* Token that the node's other process must echo (or exceed) before this one is demoted or removed, or 0 if neither is pending. */
-    uint32_t idle_ticks;           /* Ticks since its last poll. */
+    uint64_t last_token; /* Newest token that the process has echoed, or 0. */
+    /* Token that the node's other process must echo (or exceed) before this one is demoted or removed, or 0 if neither
+     * is pending. */
+    uint64_t required_token;
+    uint32_t idle_ticks; /* Ticks since its last poll. */
     bool has_copy;
     uint64_t generation;
     enum council_kind proposal;
     uint64_t seen_entry, start_id; /* Sent with the proposal; see struct council_poll_request. */
     uint64_t lsn, history, predecessor;
     bool replayed, stopping;
-    uint64_t loading;              /* council_poll_request.loading of its last poll. */
-    uint32_t wait_ticks;           /* Remaining ticks for which a partner that has replayed its journal waits for this process. */
+    uint64_t loading;    /* council_poll_request.loading of its last poll. */
+    uint32_t wait_ticks; /* Remaining ticks for which a partner that has replayed its journal waits for this process. */
 };
 
 struct node_state {
     struct process_state process[2];
     uint64_t entry;          /* Value of council_row.entry to which the required tokens refer. */
     enum council_side newer; /* Side with the newer copy; used to choose the node's first primary. */
-    uint64_t newer_since;    /* Token that the `newer` side must echo (or exceed), or 0 if that side is not known yet. */
-    bool in_flight;          /* A log entry for this node has been proposed, but not applied yet. */
-    uint64_t last;           /* Value of council_row.last when the entry in flight was proposed. */
-    uint32_t waited;         /* Ticks since the entry in flight was proposed. */
+    uint64_t newer_since; /* Token that the `newer` side must echo (or exceed), or 0 if that side is not known yet. */
+    bool in_flight;       /* A log entry for this node has been proposed, but not applied yet. */
+    uint64_t last;        /* Value of council_row.last when the entry in flight was proposed. */
+    uint32_t waited;      /* Ticks since the entry in flight was proposed. */
 };
 
 struct council_leader {
-    uint64_t random, token_count; /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
+    /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
+    uint64_t random, token_count;
     uint32_t timeout_ticks;
     uint32_t partner_wait_ticks;
     uint32_t nodes;
@@ -53,7 +58,9 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
     if (!leader)
         return NULL;
     uint64_t ticks = timeout_ns / tick_ns;
-    leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN : ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
+    leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN
+                            : ticks > UINT32_MAX      ? UINT32_MAX
+                                                      : (uint32_t)ticks;
     ticks = PARTNER_WAIT_NS / tick_ns;
     leader->partner_wait_ticks = ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
     leader->random = random;
@@ -83,7 +90,8 @@ static bool is_unresponsive(const struct council_leader *leader, const struct pr
     return process->idle_ticks >= leader->timeout_ticks;
 }
 
-bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table, const struct council_poll_request *poll)
+bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table,
+                                const struct council_poll_request *poll)
 {
     if (poll->node >= leader->nodes)
         return true;
@@ -99,7 +107,8 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
         return true;
     if (poll->replayed && poll->start_id != process->start_id)
         state->process[other_side(poll->side)].wait_ticks = leader->partner_wait_ticks;
-    /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout too. */
+    /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout
+     * too. */
     if (is_unresponsive(leader, process))
         state->process[other_side(poll->side)].idle_ticks = 0;
     process->last_token = word;
@@ -121,7 +130,8 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
 bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t node, enum council_side side)
 {
     const struct node_state *state = &leader->state[node];
-    return !state->process[side].loading && state->process[side].last_token < state->process[other_side(side)].required_token;
+    return !state->process[side].loading &&
+           state->process[side].last_token < state->process[other_side(side)].required_token;
 }
 
 void council_leader_tick(struct council_leader *leader)
@@ -130,7 +140,8 @@ void council_leader_tick(struct council_leader *leader)
         for (struct process_state *process = state->process; process < state->process + 2; process++) {
             process->idle_ticks += !is_unresponsive(leader, process);
             process->wait_ticks -= process->wait_ticks > 0;
-            if (process->stopping && is_unresponsive(leader, process)) /* it has exited, and its START must not count against its successor */
+            /* it has exited, and its START must not count against its successor */
+            if (process->stopping && is_unresponsive(leader, process))
                 process->proposal = COUNCIL_NOTHING;
         }
         state->waited++;
@@ -151,8 +162,9 @@ static bool primary_proposes(const struct node_state *state, const struct counci
     return primary->proposal == proposal && primary->seen_entry == row->entry;
 }
 
-/** Returns true if the unresponsive process `side` gets more time, because its partner has only a replayed journal. With honest disks, either copy would
- *  do. But if that journal is an old disk image, or has a damaged last block, only a comparison with the other one shows it. */
+/** Returns true if the unresponsive process `side` gets more time, because its partner has only a replayed journal.
+ *  With honest disks, either copy would do. But if that journal is an old disk image, or has a damaged last block, only
+ *  a comparison with the other one shows it. */
 static bool is_awaited(const struct node_state *state, const struct council_row *row, enum council_side side)
 {
     const struct process_state *partner = &state->process[other_side(side)];
@@ -165,17 +177,22 @@ static bool has_replaced(const struct process_state *process, const struct proce
     return partner->history != 0 && process->predecessor == partner->history;
 }
 
-/** Returns true if the leader has to choose between two copies, and cannot tell which is newer. One of them then comes from an old disk. */
+/** Returns true if the leader has to choose between two copies, and cannot tell which is newer. One of them then comes
+ *  from an old disk. */
 static bool has_unrelated_copies(const struct node_state *state, const struct council_row *row)
 {
     const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
-    bool must_choose = row->primary_epoch == 0 ? home->generation != COUNCIL_GENERATION_ONLY : row->has_backup && is_starting(second, row, COUNCIL_SECOND);
-    if (!must_choose || !is_starting(home, row, COUNCIL_HOME) || !home->has_copy || !second->has_copy || DEFECT(HISTORY_IGNORED))
+    bool must_choose = row->primary_epoch == 0 ? home->generation != COUNCIL_GENERATION_ONLY
+                                               : row->has_backup && is_starting(second, row, COUNCIL_SECOND);
+    if (!must_choose || !is_starting(home, row, COUNCIL_HOME) || !home->has_copy || !second->has_copy ||
+        DEFECT(HISTORY_IGNORED))
         return false;
-    return home->history != 0 && second->history != 0 && home->history != second->history && !has_replaced(home, second) && !has_replaced(second, home);
+    return home->history != 0 && second->history != 0 && home->history != second->history &&
+           !has_replaced(home, second) && !has_replaced(second, home);
 }
 
-enum council_obstacle council_leader_get_obstacle(const struct council_leader *leader, uint32_t node, const struct council_row *row)
+enum council_obstacle council_leader_get_obstacle(const struct council_leader *leader, uint32_t node,
+                                                  const struct council_row *row)
 {
     const struct node_state *state = &leader->state[node];
     if (row->has_backup && state->process[COUNCIL_HOME].stopping && state->process[COUNCIL_SECOND].stopping)
@@ -183,24 +200,27 @@ enum council_obstacle council_leader_get_obstacle(const struct council_leader *l
     return has_unrelated_copies(state, row) ? COUNCIL_UNRELATED_COPIES : COUNCIL_NO_OBSTACLE;
 }
 
-/** Returns true if `side` is to keep or get the node, because both in-sync processes are starting and its copy is the newer one. Its START must then
- *  wait for its partner's, since the first START costs a process the node. If the copies are equal, the primary stays. */
-static bool starts_last(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
+/** Returns true if `side` is to keep or get the node, because both in-sync processes are starting and its copy is the
+ *  newer one. Its START must then wait for its partner's, since the first START costs a process the node. If the copies
+ *  are equal, the primary stays. */
+static bool starts_last(const struct council_leader *leader, const struct node_state *state,
+                        const struct council_row *row, enum council_side side)
 {
     const struct process_state *process = &state->process[side], *partner = &state->process[other_side(side)];
-    if (!row->has_backup || !is_starting(process, row, side) || !is_starting(partner, row, other_side(side)) || !process->has_copy ||
-        is_unresponsive(leader, process))
+    if (!row->has_backup || !is_starting(process, row, side) || !is_starting(partner, row, other_side(side)) ||
+        !process->has_copy || is_unresponsive(leader, process))
         return false;
     if (has_replaced(process, partner) || has_replaced(partner, process))
         return has_replaced(process, partner);
-    if (process->history != partner->history && process->replayed != partner->replayed) /* surviving memory needs no journal to be current */
+    /* surviving memory needs no journal to be current */
+    if (process->history != partner->history && process->replayed != partner->replayed)
         return partner->replayed;
     return process->lsn == partner->lsn || DEFECT(LSN_IGNORED) ? side == row->side : process->lsn > partner->lsn;
 }
 
 /** Returns the kind of log entry to append for process `side` once the node's other process is able to take over. */
-static enum council_kind pending_action(const struct council_leader *leader, const struct node_state *state, const struct council_row *row,
-                                        enum council_side side)
+static enum council_kind pending_action(const struct council_leader *leader, const struct node_state *state,
+                                        const struct council_row *row, enum council_side side)
 {
     const struct process_state *process = &state->process[side];
     if (is_starting(process, row, side))
@@ -215,14 +235,17 @@ static enum council_kind pending_action(const struct council_leader *leader, con
 }
 
 /** Returns true if `side` can serve the node, and has polled since the leader found cause to remove its partner. */
-static bool can_take_over(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
+static bool can_take_over(const struct council_leader *leader, const struct node_state *state,
+                          const struct council_row *row, enum council_side side)
 {
     const struct process_state *process = &state->process[side];
-    return process->last_token >= state->process[other_side(side)].required_token && !is_unresponsive(leader, process) &&
-           (!process->stopping || DEFECT(STOPPING_TAKES_OVER)) && (process->has_copy || !is_starting(process, row, side));
+    return process->last_token >= state->process[other_side(side)].required_token &&
+           !is_unresponsive(leader, process) && (!process->stopping || DEFECT(STOPPING_TAKES_OVER)) &&
+           (process->has_copy || !is_starting(process, row, side));
 }
 
-static enum council_kind decide_for_side(const struct council_leader *leader, struct node_state *state, const struct council_row *row, enum council_side side)
+static enum council_kind decide_for_side(const struct council_leader *leader, struct node_state *state,
+                                         const struct council_row *row, enum council_side side)
 {
     struct process_state *process = &state->process[side];
     enum council_kind kind = pending_action(leader, state, row, side);
@@ -237,17 +260,23 @@ static enum council_kind decide_for_side(const struct council_leader *leader, st
     return is_free || can_take_over(leader, state, row, other_side(side)) ? kind : COUNCIL_NOTHING;
 }
 
-/** Picks the first primary of a node that this council has never seen served. Usually the grid is new, and the home process has empty
- *  memory or the only copy. But if all voters lost their directories, only the copies can tell which is newer. Both processes must then
- *  report their generation, since an absent one may have the newer copy, and the chosen one must poll once more. */
-static enum council_kind choose_first_primary(const struct council_leader *leader, struct node_state *state, enum council_kind kind, enum council_side *side)
+/** Picks the first primary of a node that this council has never seen served. Usually the grid is new, and the home
+ *  process has empty memory or the only copy. But if all voters lost their directories, only the copies can tell which
+ *  is newer. Both processes must then report their generation, since an absent one may have the newer copy, and the
+ *  chosen one must poll once more. */
+static enum council_kind choose_first_primary(const struct council_leader *leader, struct node_state *state,
+                                              enum council_kind kind, enum council_side *side)
 {
     const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
-    if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == COUNCIL_GENERATION_ONLY)
+    if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 ||
+        home->generation == COUNCIL_GENERATION_ONLY)
         return kind;
     /* The grid is new, unless the second process has a copy and is merely late. */
     if (home->generation == COUNCIL_GENERATION_NONE && second->generation <= COUNCIL_GENERATION_NONE)
-        return (second->last_token == 0 && !is_unresponsive(leader, second)) || (second->loading && second->wait_ticks > 0) ? COUNCIL_NOTHING : kind;
+        return (second->last_token == 0 && !is_unresponsive(leader, second)) ||
+                       (second->loading && second->wait_ticks > 0)
+                   ? COUNCIL_NOTHING
+                   : kind;
     if (second->last_token == 0 || is_unresponsive(leader, home) || is_unresponsive(leader, second)) {
         state->newer_since = 0;
         return COUNCIL_NOTHING;
@@ -274,16 +303,19 @@ void council_leader_cancel_entry(struct council_leader *leader, uint32_t node)
     clear_pending(&leader->state[node]);
 }
 
-static bool decide_for_node(const struct council_leader *leader, struct node_state *state, const struct council_table *table, struct council_entry *entry)
+static bool decide_for_node(const struct council_leader *leader, struct node_state *state,
+                            const struct council_table *table, struct council_entry *entry)
 {
     const struct council_row *row = &table->row[entry->node];
-    if (state->entry != row->entry || (state->in_flight && (state->last != row->last || state->waited > leader->timeout_ticks)))
+    if (state->entry != row->entry ||
+        (state->in_flight && (state->last != row->last || state->waited > leader->timeout_ticks)))
         clear_pending(state);
     state->entry = row->entry;
     if (state->in_flight || has_unrelated_copies(state, row))
         return false;
     enum council_side backup = other_side(row->side);
-    enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);
+    enum council_kind backup_kind = decide_for_side(leader, state, row, backup),
+                      primary_kind = decide_for_side(leader, state, row, row->side);
     entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
     entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
     if (row->primary_epoch == 0)
@@ -292,7 +324,8 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
         entry->kind = COUNCIL_BACKUP;
     entry->start_id = entry->kind == COUNCIL_START ? state->process[entry->side].start_id : 0;
     entry->seen_entry = row->entry;
-    if (!council_table_accepts(table, entry)) /* This also rejects COUNCIL_NOTHING, and keeps invalid entries from being proposed forever. */
+    /* This also rejects COUNCIL_NOTHING, and keeps invalid entries from being proposed forever. */
+    if (!council_table_accepts(table, entry))
         return false;
     state->in_flight = true;
     state->last = row->last;
@@ -300,7 +333,8 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     return true;
 }
 
-bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry)
+bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random,
+                               struct council_entry *entry)
 {
     for (uint32_t node = 0; node < leader->nodes; node++) {
         *entry = (struct council_entry){.node = node, .primary_epoch = random != 0 ? random : 1};

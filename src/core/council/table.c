@@ -19,7 +19,8 @@ _Static_assert(COUNCIL_TABLE_BYTES_MAX == TABLE_HEADER_BYTES + ROW_BYTES * GRID_
 
 bool council_table_open(struct council_table *table, uint32_t nodes)
 {
-    *table = (struct council_table){.initial_nodes = nodes, .nodes = nodes, .row = calloc(GRID_NODES_MAX, sizeof *table->row)};
+    *table = (struct council_table){
+        .initial_nodes = nodes, .nodes = nodes, .row = calloc(GRID_NODES_MAX, sizeof *table->row)};
     return table->row != NULL;
 }
 
@@ -43,8 +44,8 @@ static bool is_valid_kind(uint64_t kind)
 
 static bool is_valid_entry(const struct council_entry *entry)
 {
-    return is_valid_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->primary_epoch != 0 &&
-           (entry->start_id != 0) == (entry->kind == COUNCIL_START);
+    return is_valid_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) &&
+           entry->primary_epoch != 0 && (entry->start_id != 0) == (entry->kind == COUNCIL_START);
 }
 
 static void start_epoch(struct council_row *row, enum council_side side, uint64_t primary_epoch)
@@ -98,7 +99,8 @@ static bool apply_to_row(struct council_row *row, const struct council_entry *en
         row->had_backup = true;
         start_epoch(row, entry->side, entry->primary_epoch);
         return true;
-    case COUNCIL_NOTHING: break;
+    case COUNCIL_NOTHING:
+        break;
     }
     return false;
 }
@@ -182,7 +184,8 @@ void council_table_encode(const struct council_table *table, uint8_t *bytes)
         le64_put(bytes + 16, row->primary_epoch);
         le64_put(bytes + 24, row->start_id[COUNCIL_HOME]);
         le64_put(bytes + 32, row->start_id[COUNCIL_SECOND]);
-        le64_put(bytes + 40, (row->side == COUNCIL_SECOND ? ROW_SIDE : 0u) | (row->has_backup ? ROW_HAS_BACKUP : 0u) | (row->had_backup ? ROW_HAD_BACKUP : 0u));
+        le64_put(bytes + 40, (row->side == COUNCIL_SECOND ? ROW_SIDE : 0u) | (row->has_backup ? ROW_HAS_BACKUP : 0u) |
+                                 (row->had_backup ? ROW_HAD_BACKUP : 0u));
     }
 }
 
@@ -199,15 +202,18 @@ static bool decode_row(struct council_row *row, const uint8_t *bytes, uint64_t l
         .has_backup = bits & ROW_HAS_BACKUP,
         .had_backup = bits & ROW_HAD_BACKUP,
     };
-    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* the only possible state before the node's first (home) process has started */
-    return bits <= (ROW_SIDE | ROW_HAS_BACKUP | ROW_HAD_BACKUP) && row->entry <= row->last && row->last <= last && (row->had_backup || !row->has_backup) &&
-           (row->primary_epoch != 0 || is_new) && (row->entry != 0 || (row->primary_epoch == 0 && row->start_id[0] == 0 && row->start_id[1] == 0));
+    /* the only possible state before the node's first (home) process has started */
+    bool is_new = row->side == COUNCIL_HOME && !row->had_backup;
+    return bits <= (ROW_SIDE | ROW_HAS_BACKUP | ROW_HAD_BACKUP) && row->entry <= row->last && row->last <= last &&
+           (row->had_backup || !row->has_backup) && (row->primary_epoch != 0 || is_new) &&
+           (row->entry != 0 || (row->primary_epoch == 0 && row->start_id[0] == 0 && row->start_id[1] == 0));
 }
 
 bool council_table_decode(struct council_table *table, const uint8_t *bytes, size_t count)
 {
     uint32_t nodes = count >= TABLE_HEADER_BYTES ? le32_get(bytes + 8) : 0;
-    if (nodes < table->initial_nodes || nodes > GRID_NODES_MAX || count != TABLE_HEADER_BYTES + (size_t)nodes * ROW_BYTES || le64_get(bytes) != TABLE_FORMAT ||
+    if (nodes < table->initial_nodes || nodes > GRID_NODES_MAX ||
+        count != TABLE_HEADER_BYTES + (size_t)nodes * ROW_BYTES || le64_get(bytes) != TABLE_FORMAT ||
         le64_get(bytes + 8) != encode_shape(table, nodes))
         return false;
     uint64_t last = le64_get(bytes + 16);

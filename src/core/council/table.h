@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The council's replicated state machine: a table that records which process serves each node of a grid with two copies. It is built by
- *  applying log entries in the agreed order. No I/O and no clock. See docs/internals/council.md for the rules. */
+/** The council's replicated state machine: a table that records which process serves each node of a grid with two
+ *  copies. It is built by applying log entries in the agreed order. No I/O and no clock. See docs/internals/council.md
+ *  for the rules. */
 #ifndef CORE_COUNCIL_TABLE_H
 #define CORE_COUNCIL_TABLE_H
 
@@ -16,31 +17,41 @@ enum council_side { COUNCIL_HOME = 0, COUNCIL_SECOND = 1 };
 
 enum council_kind {
     COUNCIL_NOTHING = 0,
-    COUNCIL_OUT = 1,    /* Removes process `side`, and lets the other process serve the node. Follows a timeout, or a primary losing its backup. */
-    COUNCIL_START = 2,  /* Process `side` has just started. Like OUT, except that a sole copy stays primary, in a new epoch. */
-    COUNCIL_BACKUP = 3, /* Proposed by a primary without a backup: the other process is in sync, and becomes the backup. */
+    /* Removes process `side`, and lets the other process serve the node. Follows a timeout, or a primary losing its
+     * backup. */
+    COUNCIL_OUT = 1,
+    /* Process `side` has just started. Like OUT, except that a sole copy stays primary, in a new epoch. */
+    COUNCIL_START = 2,
+    /* Proposed by a primary without a backup: the other process is in sync, and becomes the backup. */
+    COUNCIL_BACKUP = 3,
     COUNCIL_SWITCH = 4, /* Proposed by the primary: primary and backup swap roles. */
-    COUNCIL_FOUND = 5   /* Proposed by a leader with no record of the node: process `side` has the newest data from before this council was formed. */
+    /* Proposed by a leader with no record of the node: process `side` has the newest data from before this council was
+     * formed. */
+    COUNCIL_FOUND = 5
 };
 
 struct council_entry {
     enum council_kind kind;
     uint32_t node;
     enum council_side side;
-    uint64_t seen_entry;    /* The node's last entry when this one was proposed. If there is a newer one, this one has no effect; a START is then retried. */
-    uint64_t start_id;      /* For START, the process's random nonzero ID; a repeated START with the same ID has no effect. Otherwise 0. */
+    /* The node's last entry when this one was proposed. If there is a newer one, this one has no effect; a START is
+     * then retried. */
+    uint64_t seen_entry;
+    /* For START, the process's random nonzero ID; a repeated START with the same ID has no effect. Otherwise 0. */
+    uint64_t start_id;
     uint64_t primary_epoch; /* Random nonzero ID of the primary epoch that the entry starts, if it starts one. */
 };
 
-/** State of one node. All zero means that the council has no record of it, and it runs on its home process without a backup. */
+/** State of one node. All zero means that the council has no record of it, and it runs on its home process without a
+ *  backup. */
 struct council_row {
-    uint64_t entry;         /* Number of the last entry that changed the row. Entries are numbered from 1 across all nodes. */
+    uint64_t entry; /* Number of the last entry that changed the row. Entries are numbered from 1 across all nodes. */
     uint64_t primary_epoch; /* Primary epoch, or 0 if the node has never started under a council. */
     enum council_side side; /* Which process is the primary. */
     bool has_backup;        /* The primary's partner is its backup. */
     bool had_backup;        /* The node has had a backup at some time, so missing memory may have held data. */
     uint64_t start_id[2];   /* ID in each process's last applied START, or 0. */
-    uint64_t last;          /* Number of the last entry for this node, including those without effect. Used by the leader. */
+    uint64_t last; /* Number of the last entry for this node, including those without effect. Used by the leader. */
 };
 
 struct council_table {

@@ -29,11 +29,13 @@ static uint64_t owner_expiry_ns(const struct lock_owner *owner)
 }
 
 /** Moves the owner to `conn`, which may be NULL. Requests waiting on the previous connection get `result`. */
-static void owner_connect(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, enum lockmgr_result result)
+static void owner_connect(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn,
+                          enum lockmgr_result result)
 {
     if (owner->conn) {
         LIST_REMOVE(owner, conn_link);
-        for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
+        for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket;
+             ticket = LIST_NEXT(ticket, owner_link))
             ticket_reply(manager, ticket, result);
     }
     owner->conn = conn;
@@ -58,7 +60,8 @@ void owner_check_rights(struct lockmgr *manager, struct lock_owner *owner, uint6
     }
 }
 
-bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, uint32_t lease_ms, uint64_t now_ns)
+bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, uint32_t lease_ms,
+                 uint64_t now_ns)
 {
     if (conn->number < owner->connection && !owner->detached)
         return false;
@@ -68,7 +71,8 @@ bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockm
     }
     owner->renewed_ns = now_ns;
     owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
-    if (!owner->timer.heap_index || owner_expiry_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
+    /* otherwise the timer is extended when it fires */
+    if (!owner->timer.heap_index || owner_expiry_ns(owner) < owner->timer.due_ns)
         timers_set(&manager->timers, &owner->timer, owner_expiry_ns(owner));
     return true;
 }
@@ -78,8 +82,11 @@ struct lock_owner *owner_create(struct lockmgr *manager, const struct lockmgr_re
     struct lock_owner *owner = lockmgr_alloc(manager, sizeof *owner);
     if (!owner)
         return NULL;
-    *owner = (struct lock_owner){.id = request->id, .lease_ms = request->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS,
-                                 .detached = request->detached, .user = request->user, .timer.kind = TIMER_OWNER};
+    *owner = (struct lock_owner){.id = request->id,
+                                 .lease_ms = request->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS,
+                                 .detached = request->detached,
+                                 .user = request->user,
+                                 .timer.kind = TIMER_OWNER};
     LIST_INSERT_HEAD(owner_bucket(manager, &owner->id), &owner->link, chain);
     manager->detached_counts[owner->user] += owner->detached;
     manager->counts.owners++;
@@ -95,7 +102,8 @@ void owner_remove(struct lockmgr *manager, struct lock_owner *owner, enum lockmg
         bool loses = result == LOCKMGR_RETRY && ticket->state == TICKET_HELD;
         manager->counts.freed += loses;
         if (loses && manager->grace.heap_index && ticket->shared && !owner->detached)
-            ticket->lock->unclaimed++; /* Keep counting the holder, as after a restart, so that it can reclaim the lock if it reconnects. */
+            /* Keep counting the holder, as after a restart, so that it can reclaim the lock if it reconnects. */
+            ticket->lock->unclaimed++;
         ticket_drop(manager, ticket, now_ns);
     }
     timers_stop(&manager->timers, &owner->timer);
@@ -122,7 +130,8 @@ static bool was_granted_a_lock(const struct lock_owner *owner)
 
 void owner_disconnect(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
-    owner_connect(manager, owner, NULL, LOCKMGR_RETRY); /* the client may still read this reply, and then retries on a new connection */
+    /* the client may still read this reply, and then retries on a new connection */
+    owner_connect(manager, owner, NULL, LOCKMGR_RETRY);
     owner->reconnect_by_ns = owner->detached && was_granted_a_lock(owner) ? UINT64_MAX : now_ns + LOCKMGR_RECONNECT_NS;
     timers_set(&manager->timers, &owner->timer, owner_expiry_ns(owner));
 }

@@ -3,12 +3,13 @@
 #include "core/locks/internal.h"
 
 #define SHARED_MAX (LOCKMGR_EXCLUSIVE - 1)
-#define UPDATE_ATTEMPTS_MAX 8u             /* Consecutive attempts to update a lock word that clients keep overwriting. */
-#define RUNS 32u                           /* Runs in the merge sort; enough for any queue length. */
-/* Lock numbers reserved at a time. The numbers derive from the clock, so this is small to keep restarts from pushing them ahead of it. */
+#define UPDATE_ATTEMPTS_MAX 8u /* Consecutive attempts to update a lock word that clients keep overwriting. */
+#define RUNS 32u               /* Runs in the merge sort; enough for any queue length. */
+/* Lock numbers reserved at a time. The numbers derive from the clock, so this is small to keep restarts from pushing
+ * them ahead of it. */
 #define NUMBERS_PER_RESERVATION (1u << 10)
-#define RETRY_NS UINT64_C(1000000)         /* Half of the first retry delay. The delay doubles with each attempt. */
-#define RETRY_SHIFT_MAX 4u                 /* Maximum number of doublings. */
+#define RETRY_NS UINT64_C(1000000) /* Half of the first retry delay. The delay doubles with each attempt. */
+#define RETRY_SHIFT_MAX 4u         /* Maximum number of doublings. */
 
 static uint64_t encode_word(uint64_t number, uint64_t holders)
 {
@@ -44,7 +45,8 @@ struct lockmgr_lock *lock_get(struct lockmgr *manager, uint64_t address)
 
 void lock_free_if_unused(struct lockmgr *manager, struct lockmgr_lock *lock)
 {
-    if (lock->holders.count || lock->queue.count || !LIST_EMPTY(&lock->observers) || lock->timer.heap_index || (lock->was_held && manager->pause.heap_index))
+    if (lock->holders.count || lock->queue.count || !LIST_EMPTY(&lock->observers) || lock->timer.heap_index ||
+        (lock->was_held && manager->pause.heap_index))
         return; /* safe to forget: the number of unreclaimed holders can be recovered from the lock word */
     LIST_REMOVE(&lock->link, chain);
     lockmgr_free(manager, lock, sizeof *lock);
@@ -140,8 +142,8 @@ void lock_remove_ticket(struct lockmgr *manager, struct lockmgr_ticket *ticket)
 
 /* ---- the lock word ---- */
 
-/** Revokes the lock from all holders and rejects all waiters, after a client overwrote the lock word. The address may now hold other data, and
- *  transactions can no longer verify the lock. */
+/** Revokes the lock from all holders and rejects all waiters, after a client overwrote the lock word. The address may
+ *  now hold other data, and transactions can no longer verify the lock. */
 static void revoke_all(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t now_ns)
 {
     while (lock->holders.count) {
@@ -157,13 +159,15 @@ static void revoke_all(struct lockmgr *manager, struct lockmgr_lock *lock, uint6
         if (!ticket->request)
             continue; /* the client is notified when it reconnects */
         ticket_reply(manager, ticket, LOCKMGR_REPLACED);
-        timers_set(&manager->timers, &ticket->timer, now_ns); /* let the timer free the ticket, since callers may still refer to it */
+        /* let the timer free the ticket, since callers may still refer to it */
+        timers_set(&manager->timers, &ticket->timer, now_ns);
     }
     lock->unclaimed = 0;
     lock->exclusive = lock->dirty = lock->was_held = lock->unsorted = false;
 }
 
-/** Caches the value read from the lock word. If another value was cached, the word was overwritten and the lock is lost. */
+/** Caches the value read from the lock word. If another value was cached, the word was overwritten and the lock is
+ *  lost. */
 static void cache_word(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t found, uint64_t now_ns)
 {
     uint64_t low = found & LOCKMGR_EXCLUSIVE;
@@ -192,7 +196,8 @@ bool lock_load_word(struct lockmgr *manager, struct lockmgr_lock *lock)
 void lock_check_word(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t now_ns)
 {
     uint64_t found;
-    if (!lock->known || !manager->options.callbacks.read(manager->options.callbacks.arg, lock->address, &found) || found == lock->value)
+    if (!lock->known || !manager->options.callbacks.read(manager->options.callbacks.arg, lock->address, &found) ||
+        found == lock->value)
         return;
     cache_word(manager, lock, found, now_ns);
     lock_advance(manager, lock, now_ns);
@@ -202,15 +207,19 @@ void lock_check_word(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_
 static uint64_t next_lock_number(struct lockmgr *manager, uint64_t before)
 {
     if (manager->number == manager->last_number) {
-        manager->number = manager->options.callbacks.reserve(manager->options.callbacks.arg, manager->number + 1, NUMBERS_PER_RESERVATION) - 1;
+        manager->number = manager->options.callbacks.reserve(manager->options.callbacks.arg, manager->number + 1,
+                                                             NUMBERS_PER_RESERVATION) -
+                          1;
         manager->last_number = manager->number + NUMBERS_PER_RESERVATION;
     }
     uint64_t number = ++manager->number & NUMBER_MASK;
-    return before >= number && before < NUMBER_MASK ? before + 1 : number; /* a number that high means that a client has overwritten the lock word */
+    /* a number that high means that a client has overwritten the lock word */
+    return before >= number && before < NUMBER_MASK ? before + 1 : number;
 }
 
-/** Returns how many waiters are eligible for the lock. Shared requests do not overtake an exclusive one. After a restart, they also wait until one of
- *  the earlier holders has reclaimed the lock, because the lock word may come from a snapshot and contain a number that was already issued. */
+/** Returns how many waiters are eligible for the lock. Shared requests do not overtake an exclusive one. After a
+ *  restart, they also wait until one of the earlier holders has reclaimed the lock, because the lock word may come from
+ *  a snapshot and contain a number that was already issued. */
 static uint32_t count_eligible(const struct lockmgr_lock *lock)
 {
     const struct lockmgr_ticket *ticket = lock->queue.oldest;
@@ -256,7 +265,8 @@ static bool try_advance(struct lockmgr *manager, struct lockmgr_lock *lock, bool
     uint32_t given = count_grantable(manager, lock), total = holder_count(lock) + given;
     if (!given && !lock->dirty)
         return true; /* the lock word needs no update, whatever it contains */
-    bool fresh = given && !holder_count(lock), exclusive = total && (fresh ? !lock->queue.oldest->shared : lock->exclusive);
+    bool fresh = given && !holder_count(lock),
+         exclusive = total && (fresh ? !lock->queue.oldest->shared : lock->exclusive);
     uint64_t number = fresh ? next_lock_number(manager, word_lock_number(lock->value)) : word_lock_number(lock->value);
     uint64_t desired = encode_word(number, exclusive ? LOCKMGR_EXCLUSIVE : total), found = lock->value;
     if (!lock->known || desired != lock->value) {
@@ -283,7 +293,9 @@ void lock_advance(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t n
     for (uint32_t i = 0; i < UPDATE_ATTEMPTS_MAX && !done && !refused; i++)
         done = try_advance(manager, lock, &refused, now_ns);
     lock->notified_version = lock_version(lock);
-    for (struct lock_observer *observer = lock->notified_version == version ? NULL : LIST_FIRST(&lock->observers), *next; observer; observer = next) {
+    for (struct lock_observer *observer = lock->notified_version == version ? NULL : LIST_FIRST(&lock->observers),
+                              *next;
+         observer; observer = next) {
         next = LIST_NEXT(observer, lock_link);
         observer_check(manager, observer, now_ns);
     }
@@ -301,7 +313,9 @@ bool lock_reclaim(struct lockmgr *manager, struct lockmgr_lock *lock, struct loc
 {
     uint64_t before = lock->value, found = before, total = holder_count(lock) + (lock->unclaimed == 0);
     uint64_t desired = encode_word(word_lock_number(before), ticket->shared ? total : LOCKMGR_EXCLUSIVE);
-    if (desired != before && (!manager->options.callbacks.swap(manager->options.callbacks.arg, lock->address, &found, desired) || found != before))
+    if (desired != before &&
+        (!manager->options.callbacks.swap(manager->options.callbacks.arg, lock->address, &found, desired) ||
+         found != before))
         return false;
     lock->value = desired;
     ticket->replaces_unclaimed = lock->unclaimed > 0;
@@ -348,14 +362,20 @@ void observer_check(struct lockmgr *manager, struct lock_observer *observer, uin
     if (now_ns >= observer->until_ns || (changed && now_ns >= from_ns))
         observer_finish(manager, observer, LOCKMGR_DONE);
     else
-        timers_set(&manager->timers, &observer->timer, changed && from_ns < observer->until_ns ? from_ns : observer->until_ns);
+        timers_set(&manager->timers, &observer->timer,
+                   changed && from_ns < observer->until_ns ? from_ns : observer->until_ns);
 }
 
-void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view, struct lockmgr_holder *holders)
+void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view,
+                           struct lockmgr_holder *holders)
 {
-    *view = (struct lockmgr_lock_info){.version = lock_version(lock), .value = lock->value, .total = lock->holders.count, .waiting = lock->queue.count,
-                                 .unclaimed = lock->unclaimed};
-    for (const struct lockmgr_ticket *ticket = lock->holders.oldest; ticket && view->count < LOCKMGR_REPLY_MAX; ticket = ticket->newer, view->count++)
-        holders[view->count] = (struct lockmgr_holder){.name = ticket->name, .id = ticket_holder_id(ticket), .since_ns = ticket->since_ns,
-            .user = ticket->user};
+    *view = (struct lockmgr_lock_info){.version = lock_version(lock),
+                                       .value = lock->value,
+                                       .total = lock->holders.count,
+                                       .waiting = lock->queue.count,
+                                       .unclaimed = lock->unclaimed};
+    for (const struct lockmgr_ticket *ticket = lock->holders.oldest; ticket && view->count < LOCKMGR_REPLY_MAX;
+         ticket = ticket->newer, view->count++)
+        holders[view->count] = (struct lockmgr_holder){
+            .name = ticket->name, .id = ticket_holder_id(ticket), .since_ns = ticket->since_ns, .user = ticket->user};
 }

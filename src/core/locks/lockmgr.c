@@ -8,20 +8,22 @@
 #include "base/le.h"
 #include "core/locks/internal.h"
 
-#define NUMBERS_SHIFT 17u          /* Low bits of a lock number, which count within a second. */
+#define NUMBERS_SHIFT 17u /* Low bits of a lock number, which count within a second. */
 #define SECOND_NS UINT64_C(1000000000)
 #define BASE_NS (UINT64_C(1577836800) * SECOND_NS) /* Epoch 2020, since lock numbers have only 48 bits. */
 #define STALL_NS UINT64_C(250000000) /* A tick this late suggests a stall that may have delayed lease renewals. */
-#define REFUSED_NS UINT64_C(1000000000) /* Minimum timeout for a request that is delayed only by a busy lock word, or by the pause after a restart. */
+/* Minimum timeout for a request that is delayed only by a busy lock word, or by the pause after a restart. */
+#define REFUSED_NS UINT64_C(1000000000)
 #define REPORT_CHECK_NS UINT64_C(50000000) /* Interval for checking whether all clients know of their lost locks. */
-#define TICK_MAX 256u              /* Maximum timers per tick, so that other work is not starved. */
-#define OBJECT_OVERHEAD_BYTES 64u            /* Overhead per object: allocator header and table slots. */
+#define TICK_MAX 256u                      /* Maximum timers per tick, so that other work is not starved. */
+#define OBJECT_OVERHEAD_BYTES 64u          /* Overhead per object: allocator header and table slots. */
 
 /* ---- memory ---- */
 
 void *lockmgr_alloc(struct lockmgr *manager, size_t bytes)
 {
-    if (manager->bytes + bytes + OBJECT_OVERHEAD_BYTES > manager->options.bytes_max || !timers_reserve(&manager->timers, manager->object_count + 3))
+    if (manager->bytes + bytes + OBJECT_OVERHEAD_BYTES > manager->options.bytes_max ||
+        !timers_reserve(&manager->timers, manager->object_count + 3))
         return NULL;
     void *object = calloc(1, bytes);
     if (!object)
@@ -42,12 +44,15 @@ void lockmgr_free(struct lockmgr *manager, void *object, size_t bytes)
 
 static struct bucket *ticket_bucket(const struct lockmgr *manager, const struct lock_owner *owner, uint64_t number)
 {
-    return &manager->ticket_bucket[hash_u64(hash_u64((uintptr_t)owner ^ manager->options.seed) ^ number) >> (64 - BUCKETS_SHIFT)];
+    return &manager->ticket_bucket[hash_u64(hash_u64((uintptr_t)owner ^ manager->options.seed) ^ number) >>
+                                   (64 - BUCKETS_SHIFT)];
 }
 
-static struct lockmgr_ticket *ticket_find(const struct lockmgr *manager, const struct lock_owner *owner, uint64_t number)
+static struct lockmgr_ticket *ticket_find(const struct lockmgr *manager, const struct lock_owner *owner,
+                                          uint64_t number)
 {
-    for (struct hash_link *link = LIST_FIRST(ticket_bucket(manager, owner, number)); link; link = LIST_NEXT(link, chain)) {
+    for (struct hash_link *link = LIST_FIRST(ticket_bucket(manager, owner, number)); link;
+         link = LIST_NEXT(link, chain)) {
         struct lockmgr_ticket *ticket = (struct lockmgr_ticket *)link;
         if (ticket->owner == owner && ticket->number == number)
             return ticket;
@@ -55,14 +60,21 @@ static struct lockmgr_ticket *ticket_find(const struct lockmgr *manager, const s
     return NULL;
 }
 
-static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock_owner *owner, const struct lockmgr_request *request, uint64_t now_ns)
+static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock_owner *owner,
+                                            const struct lockmgr_request *request, uint64_t now_ns)
 {
-    size_t name_bytes = request->name ? strlen(request->name) + 1 : 1, bytes = sizeof(struct lockmgr_ticket) + name_bytes;
+    size_t name_bytes = request->name ? strlen(request->name) + 1 : 1,
+           bytes = sizeof(struct lockmgr_ticket) + name_bytes;
     struct lockmgr_ticket *ticket = lockmgr_alloc(manager, bytes);
     if (!ticket)
         return NULL;
-    *ticket = (struct lockmgr_ticket){.owner = owner, .number = request->ticket, .address = request->address, .shared = request->shared, .user = request->user,
-                                     .timer.kind = TIMER_TICKET, .bytes = (uint32_t)bytes};
+    *ticket = (struct lockmgr_ticket){.owner = owner,
+                                      .number = request->ticket,
+                                      .address = request->address,
+                                      .shared = request->shared,
+                                      .user = request->user,
+                                      .timer.kind = TIMER_TICKET,
+                                      .bytes = (uint32_t)bytes};
     ticket->requested_ns = now_ns - (manager->grace.heap_index && request->waited_ns < now_ns ? request->waited_ns : 0);
     owner->ticket_count++;
     if (request->name)
@@ -72,7 +84,8 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
     return ticket;
 }
 
-bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number, uint64_t address)
+bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
+                        uint64_t address)
 {
     const struct lock_owner *owner = owner_find(manager, id);
     const struct lockmgr_ticket *ticket = owner ? ticket_find(manager, owner, number) : NULL;
@@ -103,18 +116,23 @@ uint64_t ticket_holder_id(const struct lockmgr_ticket *ticket)
     return hash_u64(hash_u64(le64_get(ticket->owner->id.bytes) ^ ticket->owner->id.user) ^ ticket->number);
 }
 
-/** Returns the memory ID that is sent to the owner, and expected in its claims. A restarted server does not know who held a lock, and the grants of detached
- *  owners are passed around in tokens. Their ID therefore depends on the owner and its user, so that nobody else can claim the lock with a copy. */
+/** Returns the memory ID that is sent to the owner, and expected in its claims. A restarted server does not know who
+ *  held a lock, and the grants of detached owners are passed around in tokens. Their ID therefore depends on the owner
+ *  and its user, so that nobody else can claim the lock with a copy. */
 static uint64_t memory_id_for(const struct lockmgr *manager, const struct lock_owner *owner)
 {
-    return manager->options.memory_id ^ (owner->detached ? hash_u64(hash_u64(owner->id.user) ^ le64_get(owner->id.bytes + 8)) : 0);
+    return manager->options.memory_id ^
+           (owner->detached ? hash_u64(hash_u64(owner->id.user) ^ le64_get(owner->id.bytes + 8)) : 0);
 }
 
 static void fill_grant(const struct lockmgr *manager, const struct lockmgr_ticket *ticket, struct lockmgr_grant *result)
 {
     bool holds = ticket->state == TICKET_HELD;
-    *result = (struct lockmgr_grant){.memory_id = memory_id_for(manager, ticket->owner), .acquired = holds, .value = holds ? ticket->lock->value : 0,
-                                    .lease_ms = ticket->owner->lease_ms, .holder = holds ? ticket_holder_id(ticket) : 0};
+    *result = (struct lockmgr_grant){.memory_id = memory_id_for(manager, ticket->owner),
+                                     .acquired = holds,
+                                     .value = holds ? ticket->lock->value : 0,
+                                     .lease_ms = ticket->owner->lease_ms,
+                                     .holder = holds ? ticket_holder_id(ticket) : 0};
 }
 
 void ticket_reply(struct lockmgr *manager, struct lockmgr_ticket *ticket, enum lockmgr_result result)
@@ -138,7 +156,8 @@ void ticket_drop(struct lockmgr *manager, struct lockmgr_ticket *ticket, uint64_
 {
     struct lockmgr_lock *lock = ticket->lock;
     ticket_reply(manager, ticket, LOCKMGR_DONE);
-    /* The claim may have come from a detached owner that had left before the restart. Reserve the place again, for the holder that it may belong to. */
+    /* The claim may have come from a detached owner that had left before the restart. Reserve the place again, for the
+     * holder that it may belong to. */
     if (lock && ticket->replaces_unclaimed && ticket->shared && ticket->owner->detached && manager->grace.heap_index)
         lock->unclaimed++;
     if (lock)
@@ -167,8 +186,10 @@ static void ticket_on_timer(struct lockmgr *manager, struct lockmgr_ticket *tick
 
 /* ---- acquiring ---- */
 
-/** Returns true if the lock in the request was granted on the node's current memory, and not on memory that a restore has since replaced. */
-static bool is_same_memory(const struct lockmgr *manager, const struct lock_owner *owner, const struct lockmgr_request *request)
+/** Returns true if the lock in the request was granted on the node's current memory, and not on memory that a restore
+ *  has since replaced. */
+static bool is_same_memory(const struct lockmgr *manager, const struct lock_owner *owner,
+                           const struct lockmgr_request *request)
 {
     return request->memory_id == memory_id_for(manager, owner) || (manager->options.never_restored && !owner->detached);
 }
@@ -185,7 +206,8 @@ static bool is_valid_claim(const struct lockmgr_lock *lock, uint64_t value)
 }
 
 /** Reclaims a lock that an earlier server granted. */
-static enum lockmgr_result reclaim_lock(struct lockmgr *manager, struct lockmgr_lock *lock, struct lockmgr_ticket *ticket, uint64_t value, uint64_t now_ns)
+static enum lockmgr_result reclaim_lock(struct lockmgr *manager, struct lockmgr_lock *lock,
+                                        struct lockmgr_ticket *ticket, uint64_t value, uint64_t now_ns)
 {
     if (!lock_load_word(manager, lock))
         return LOCKMGR_RETRY;
@@ -196,12 +218,17 @@ static enum lockmgr_result reclaim_lock(struct lockmgr *manager, struct lockmgr_
     return lock_reclaim(manager, lock, ticket, now_ns) ? LOCKMGR_DONE : LOCKMGR_RETRY;
 }
 
-/** Arms the ticket's timeout. Extends it if the ticket is delayed only by a busy lock word, or by the pause after a restart. */
-static void ticket_arm_timeout(struct lockmgr *manager, struct lockmgr_ticket *ticket, uint32_t wait_ms, uint64_t now_ns)
+/** Arms the ticket's timeout. Extends it if the ticket is delayed only by a busy lock word, or by the pause after a
+ *  restart. */
+static void ticket_arm_timeout(struct lockmgr *manager, struct lockmgr_ticket *ticket, uint32_t wait_ms,
+                               uint64_t now_ns)
 {
-    uint64_t more_ns = !lock_last_waiter_is_eligible(ticket->lock) ? 0 : manager->pause.heap_index ? ms_to_ns(LOCKMGR_LEASE_MS_MAX) : REFUSED_NS;
+    uint64_t more_ns = !lock_last_waiter_is_eligible(ticket->lock) ? 0
+                       : manager->pause.heap_index                 ? ms_to_ns(LOCKMGR_LEASE_MS_MAX)
+                                                                   : REFUSED_NS;
     ticket->until_ns = wait_ms == LOCKMGR_NO_LIMIT_MS ? UINT64_MAX : now_ns + ms_to_ns(wait_ms);
-    timers_set(&manager->timers, &ticket->timer, ticket->until_ns > now_ns + more_ns ? ticket->until_ns : now_ns + more_ns);
+    timers_set(&manager->timers, &ticket->timer,
+               ticket->until_ns > now_ns + more_ns ? ticket->until_ns : now_ns + more_ns);
 }
 
 /** Marks a held ticket as lost if its lock word was overwritten. */
@@ -215,9 +242,9 @@ static void ticket_check_word(struct lockmgr *manager, struct lockmgr_ticket *ti
 }
 
 /** Handles a repeated request for an existing ticket. */
-static enum lockmgr_result acquire_existing_ticket(struct lockmgr *manager, struct lockmgr_ticket *ticket, const struct lockmgr_request *request,
-                                                   uint64_t now_ns,
-                                      struct lockmgr_grant *grant, struct lockmgr_ticket **out)
+static enum lockmgr_result acquire_existing_ticket(struct lockmgr *manager, struct lockmgr_ticket *ticket,
+                                                   const struct lockmgr_request *request, uint64_t now_ns,
+                                                   struct lockmgr_grant *grant, struct lockmgr_ticket **out)
 {
     if (ticket->address != request->address || ticket->shared != request->shared)
         return LOCKMGR_MISUSE;
@@ -241,12 +268,16 @@ static enum lockmgr_result acquire_existing_ticket(struct lockmgr *manager, stru
 }
 
 /** Tries to acquire the lock for a new ticket. Returns LOCKMGR_WAITING if the ticket was queued. */
-static enum lockmgr_result try_acquire(struct lockmgr *manager, struct lockmgr_lock *lock, struct lockmgr_ticket *ticket, const struct lockmgr_request *request,
-                                    uint64_t now_ns)
+static enum lockmgr_result try_acquire(struct lockmgr *manager, struct lockmgr_lock *lock,
+                                       struct lockmgr_ticket *ticket, const struct lockmgr_request *request,
+                                       uint64_t now_ns)
 {
-    lock_check_word(manager, lock, now_ns); /* the word may have been overwritten since the current waiters were queued */
+    /* the word may have been overwritten since the current waiters were queued */
+    lock_check_word(manager, lock, now_ns);
     if (request->value)
-        return is_same_memory(manager, ticket->owner, request) ? reclaim_lock(manager, lock, ticket, request->value, now_ns) : LOCKMGR_DONE;
+        return is_same_memory(manager, ticket->owner, request)
+                   ? reclaim_lock(manager, lock, ticket, request->value, now_ns)
+                   : LOCKMGR_DONE;
     lock_enqueue(manager, lock, ticket);
     lock_advance(manager, lock, now_ns);
     if (ticket->state == TICKET_REPLACED)
@@ -259,8 +290,9 @@ static enum lockmgr_result try_acquire(struct lockmgr *manager, struct lockmgr_l
     return LOCKMGR_DONE;
 }
 
-static enum lockmgr_result acquire_new_ticket(struct lockmgr *manager, struct lock_owner *owner, const struct lockmgr_request *request, uint64_t now_ns,
-                                    struct lockmgr_grant *grant, struct lockmgr_ticket **out)
+static enum lockmgr_result acquire_new_ticket(struct lockmgr *manager, struct lock_owner *owner,
+                                              const struct lockmgr_request *request, uint64_t now_ns,
+                                              struct lockmgr_grant *grant, struct lockmgr_ticket **out)
 {
     if (manager->stopping)
         return LOCKMGR_RETRY;
@@ -285,8 +317,9 @@ static enum lockmgr_result acquire_new_ticket(struct lockmgr *manager, struct lo
     return result;
 }
 
-enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lockmgr_request *request, uint64_t now_ns,
-                             struct lockmgr_grant *grant, struct lockmgr_ticket **ticket)
+enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn *conn,
+                                    const struct lockmgr_request *request, uint64_t now_ns, struct lockmgr_grant *grant,
+                                    struct lockmgr_ticket **ticket)
 {
     struct lock_owner *owner = owner_find(manager, &request->id);
     if (!owner && request->detached && manager->detached_counts[request->user] >= LOCKMGR_DETACHED_MAX)
@@ -300,8 +333,8 @@ enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn
     if (!owner_renew(manager, owner, conn, request->lease_ms, now_ns))
         return LOCKMGR_NEWER_CONNECTION;
     struct lockmgr_ticket *known = ticket_find(manager, owner, request->ticket);
-    enum lockmgr_result result =
-        known ? acquire_existing_ticket(manager, known, request, now_ns, grant, ticket) : acquire_new_ticket(manager, owner, request, now_ns, grant, ticket);
+    enum lockmgr_result result = known ? acquire_existing_ticket(manager, known, request, now_ns, grant, ticket)
+                                       : acquire_new_ticket(manager, owner, request, now_ns, grant, ticket);
     owner_free_if_unused(manager, owner, now_ns);
     return result;
 }
@@ -315,8 +348,8 @@ void lockmgr_attach_request(struct lockmgr_ticket *ticket, void *request)
 /* ---- releasing ---- */
 
 /** Releases a lock that an earlier server granted and that has not been reclaimed. */
-static enum lockmgr_result release_unreclaimed_lock(struct lockmgr *manager, struct lock_owner *owner, const struct lockmgr_request *request, uint64_t now_ns,
-                                                    bool *held)
+static enum lockmgr_result release_unreclaimed_lock(struct lockmgr *manager, struct lock_owner *owner,
+                                                    const struct lockmgr_request *request, uint64_t now_ns, bool *held)
 {
     bool exclusive = (request->value & LOCKMGR_EXCLUSIVE) == LOCKMGR_EXCLUSIVE;
     if (!request->value || !is_same_memory(manager, owner, request))
@@ -325,7 +358,8 @@ static enum lockmgr_result release_unreclaimed_lock(struct lockmgr *manager, str
     if (!lock)
         return LOCKMGR_NO_MEMORY;
     enum lockmgr_result result = lock_load_word(manager, lock) ? LOCKMGR_DONE : LOCKMGR_RETRY;
-    *held = result == LOCKMGR_DONE && lock->unclaimed && lock->exclusive == exclusive && is_valid_claim(lock, request->value);
+    *held = result == LOCKMGR_DONE && lock->unclaimed && lock->exclusive == exclusive &&
+            is_valid_claim(lock, request->value);
     struct lockmgr_ticket *given = *held && !exclusive ? ticket_create(manager, owner, request, now_ns) : NULL;
     if (given)
         given->state = TICKET_RELEASED;
@@ -338,7 +372,8 @@ static enum lockmgr_result release_unreclaimed_lock(struct lockmgr *manager, str
     return result;
 }
 
-enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lockmgr_request *request, uint64_t now_ns, bool *held)
+enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn *conn,
+                                    const struct lockmgr_request *request, uint64_t now_ns, bool *held)
 {
     struct lock_owner *owner = owner_find(manager, &request->id);
     bool may_be_known = request->value && manager->grace.heap_index; /* an earlier server may have granted the lock */
@@ -361,8 +396,8 @@ enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn
     return LOCKMGR_DONE;
 }
 
-enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lock_owner_id *id, bool end, uint64_t now_ns, bool *known,
-                             uint64_t *lost, size_t *lost_count)
+enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lock_owner_id *id,
+                                  bool end, uint64_t now_ns, bool *known, uint64_t *lost, size_t *lost_count)
 {
     struct lock_owner *owner = owner_find(manager, id);
     *lost_count = 0;
@@ -387,9 +422,8 @@ enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *
 
 /* ---- watching ---- */
 
-enum lockmgr_result lockmgr_watch(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t address, uint64_t seen_version, uint32_t wait_ms,
-                                  uint64_t now_ns,
-                              void *request)
+enum lockmgr_result lockmgr_watch(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t address,
+                                  uint64_t seen_version, uint32_t wait_ms, uint64_t now_ns, void *request)
 {
     struct lockmgr_lock *lock = lock_get(manager, address);
     if (!lock)
@@ -397,7 +431,8 @@ enum lockmgr_result lockmgr_watch(struct lockmgr *manager, struct lockmgr_conn *
     bool can_wait = lock_load_word(manager, lock) && !manager->stopping;
     struct lock_observer *observer = can_wait ? lockmgr_alloc(manager, sizeof *observer) : NULL;
     if (observer) {
-        *observer = (struct lock_observer){.lock = lock, .seen_version = seen_version, .request = request, .timer.kind = TIMER_OBSERVER};
+        *observer = (struct lock_observer){
+            .lock = lock, .seen_version = seen_version, .request = request, .timer.kind = TIMER_OBSERVER};
         observer->from_ns = seen_version ? now_ns + LOCKMGR_WATCH_INTERVAL_NS : now_ns;
         observer->until_ns = now_ns + ms_to_ns(wait_ms);
         LIST_INSERT_HEAD(&lock->observers, observer, lock_link);
@@ -420,7 +455,8 @@ static void finish_observers(struct lockmgr *manager, struct lockmgr_conn *conn,
 void lockmgr_recheck_rights(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t now_ns)
 {
     for (struct lock_owner *owner = LIST_FIRST(&conn->owners); owner; owner = LIST_NEXT(owner, conn_link)) {
-        for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link)) {
+        for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket;
+             ticket = LIST_NEXT(ticket, owner_link)) {
             if (ticket->state != TICKET_WAITING)
                 continue;
             ticket_reply(manager, ticket, LOCKMGR_RETRY);
@@ -438,7 +474,8 @@ enum lockmgr_conn_need lockmgr_connection_need(const struct lockmgr_conn *conn)
     for (const struct lock_owner *owner = LIST_FIRST(&conn->owners); owner; owner = LIST_NEXT(owner, conn_link)) {
         if (owner->detached)
             continue;
-        for (const struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket && need != LOCKMGR_NEED_CLOSE; ticket = LIST_NEXT(ticket, owner_link))
+        for (const struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket && need != LOCKMGR_NEED_CLOSE;
+             ticket = LIST_NEXT(ticket, owner_link))
             need = ticket->state == TICKET_LOST ? LOCKMGR_NEED_CLOSE : LOCKMGR_NEED_CONNECTION;
     }
     return need;
@@ -454,7 +491,9 @@ void lockmgr_on_disconnect(struct lockmgr *manager, struct lockmgr_conn *conn, u
 /* ---- timers ---- */
 
 /** Calls `call` for each lock. It may free that lock, but no other. */
-static void for_each_lock(struct lockmgr *manager, void (*call)(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t now_ns), uint64_t now_ns)
+static void for_each_lock(struct lockmgr *manager,
+                          void (*call)(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t now_ns),
+                          uint64_t now_ns)
 {
     for (size_t i = 0; i < (size_t)1 << BUCKETS_SHIFT; i++) {
         for (struct hash_link *link = LIST_FIRST(&manager->lock_bucket[i]), *next; link; link = next) {
@@ -533,19 +572,32 @@ void lockmgr_tick(struct lockmgr *manager, uint64_t now_ns)
     struct timer *timer;
     for (uint32_t i = 0; i < TICK_MAX && (timer = timers_pop_expired(&manager->timers, now_ns)) != NULL; i++) {
         switch ((enum timer_kind)timer->kind) {
-        case TIMER_OWNER: owner_on_timer(manager, TIMER_CONTAINER(struct lock_owner, timer), now_ns); break;
-        case TIMER_TICKET: ticket_on_timer(manager, TIMER_CONTAINER(struct lockmgr_ticket, timer), now_ns); break;
-        case TIMER_OBSERVER: observer_on_timer(manager, TIMER_CONTAINER(struct lock_observer, timer), now_ns); break;
-        case TIMER_LOCK: lock_update(manager, TIMER_CONTAINER(struct lockmgr_lock, timer), now_ns); break;
-        case TIMER_GRACE: on_grace_timer(manager, now_ns); break;
-        case TIMER_PAUSE: on_pause_timer(manager, now_ns); break;
+        case TIMER_OWNER:
+            owner_on_timer(manager, TIMER_CONTAINER(struct lock_owner, timer), now_ns);
+            break;
+        case TIMER_TICKET:
+            ticket_on_timer(manager, TIMER_CONTAINER(struct lockmgr_ticket, timer), now_ns);
+            break;
+        case TIMER_OBSERVER:
+            observer_on_timer(manager, TIMER_CONTAINER(struct lock_observer, timer), now_ns);
+            break;
+        case TIMER_LOCK:
+            lock_update(manager, TIMER_CONTAINER(struct lockmgr_lock, timer), now_ns);
+            break;
+        case TIMER_GRACE:
+            on_grace_timer(manager, now_ns);
+            break;
+        case TIMER_PAUSE:
+            on_pause_timer(manager, now_ns);
+            break;
         }
     }
 }
 
 /* ---- startup and shutdown ---- */
 
-/** Records that a restore or loss replaced the memory, and stops granting locks until the clients have been notified. */
+/** Records that a restore or loss replaced the memory, and stops granting locks until the clients have been
+ *  notified. */
 static void mark_replaced(struct lockmgr *manager, uint64_t now_ns)
 {
     manager->replaced_ns = now_ns;
@@ -593,14 +645,15 @@ void lockmgr_shut_down(struct lockmgr *manager)
     }
 }
 
-/** Converts a time to a lock number. The result grows faster than locks can be acquired, so a server that has lost its memory still starts above all
- *  earlier numbers. */
+/** Converts a time to a lock number. The result grows faster than locks can be acquired, so a server that has lost its
+ *  memory still starts above all earlier numbers. */
 static uint64_t lock_number_at(uint64_t ns)
 {
     return (ns / SECOND_NS << NUMBERS_SHIFT) + (ns % SECOND_NS << NUMBERS_SHIFT) / SECOND_NS;
 }
 
-enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_options *options, uint64_t now_ns, struct err *err)
+enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_options *options, uint64_t now_ns,
+                               struct err *err)
 {
     struct lockmgr *manager = calloc(1, sizeof *manager);
     struct bucket *buckets = calloc((size_t)3 << BUCKETS_SHIFT, sizeof *buckets);
@@ -616,8 +669,10 @@ enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_option
     manager->owner_bucket = buckets;
     manager->ticket_bucket = buckets + ((size_t)1 << BUCKETS_SHIFT);
     manager->lock_bucket = buckets + ((size_t)2 << BUCKETS_SHIFT);
-    manager->number = manager->last_number = lock_number_at(options->utc_ns > BASE_NS ? options->utc_ns - BASE_NS : 0) & NUMBER_MASK;
-    manager->version = lock_number_at(options->utc_ns); /* clients may still hold lock versions from an earlier server, so start above those */
+    manager->number = manager->last_number =
+        lock_number_at(options->utc_ns > BASE_NS ? options->utc_ns - BASE_NS : 0) & NUMBER_MASK;
+    /* clients may still hold lock versions from an earlier server, so start above those */
+    manager->version = lock_number_at(options->utc_ns);
     manager->grace.kind = TIMER_GRACE;
     manager->pause.kind = TIMER_PAUSE;
     if (options->replaced)

@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The lock manager. It tracks the holders and waiters of leased locks, and releases the locks of owners whose lease expires. An owner is a client
- *  session, and a ticket is one of its lock requests, whether waiting or granted. docs/reference/protocol.md has the rules for clients.
+/** The lock manager. It tracks the holders and waiters of leased locks, and releases the locks of owners whose lease
+ *  expires. An owner is a client session, and a ticket is one of its lock requests, whether waiting or granted.
+ *  docs/reference/protocol.md has the rules for clients.
  *
- *  The lock itself is a 64-bit word in the node's memory, so it outlives the server, is included in snapshots, and can be compared by transactions. Only
- *  the owners are tracked here. They are lost when the server restarts, and clients then reclaim their locks. A claim is valid if the word still
- *  contains the client's lock number, since each acquisition of a free lock writes a new one.
+ *  The lock itself is a 64-bit word in the node's memory, so it outlives the server, is included in snapshots, and can
+ *  be compared by transactions. Only the owners are tracked here. They are lost when the server restarts, and clients
+ *  then reclaim their locks. A claim is valid if the word still contains the client's lock number, since each
+ *  acquisition of a free lock writes a new one.
  *
- *  A detached owner belongs to no connection: its requests may arrive on any, and only its lease ends it. Since they may then arrive in any order, it
- *  can claim a lock only while a restarted server waits for the earlier holders. Otherwise a late renewal would undo a release.
+ *  A detached owner belongs to no connection: its requests may arrive on any, and only its lease ends it. Since they
+ *  may then arrive in any order, it can claim a lock only while a restarted server waits for the earlier holders.
+ *  Otherwise a late renewal would undo a release.
  *
- *  This module does no I/O, reads no clock and is not thread-safe. It updates lock words through a callback, and retries if a snapshot or a transaction
- *  makes the callback refuse.
+ *  This module does no I/O, reads no clock and is not thread-safe. It updates lock words through a callback, and
+ *  retries if a snapshot or a transaction makes the callback refuse.
  *
- *  A word is written only to grant or release the lock, and only if it still has the value that this server last saw. Otherwise the address may have
- *  been reused: the holders lose the lock, and waiters are rejected so that their clients look the lock up again. */
+ *  A word is written only to grant or release the lock, and only if it still has the value that this server last saw.
+ *  Otherwise the address may have been reused: the holders lose the lock, and waiters are rejected so that their
+ *  clients look the lock up again. */
 #ifndef CORE_LOCKS_LOCKMGR_H
 #define CORE_LOCKS_LOCKMGR_H
 
@@ -28,15 +32,15 @@
 #define LOCKMGR_LEASE_MS 10000u
 #define LOCKMGR_LEASE_MS_MIN 1000u
 #define LOCKMGR_LEASE_MS_MAX 30000u
-#define LOCKMGR_DETACHED_LEASE_MS 5000u /* Default and maximum lease of a detached owner. */
-#define LOCKMGR_DETACHED_MAX 65536u     /* Maximum detached owners of one user. */
+#define LOCKMGR_DETACHED_LEASE_MS 5000u           /* Default and maximum lease of a detached owner. */
+#define LOCKMGR_DETACHED_MAX 65536u               /* Maximum detached owners of one user. */
 #define LOCKMGR_RECONNECT_NS UINT64_C(1000000000) /* Time that an owner has to reconnect. */
 #define LOCKMGR_NAME_BYTES_MAX 256u
-#define LOCKMGR_NO_LIMIT_MS UINT32_MAX      /* Value of wait_ms for no timeout. */
+#define LOCKMGR_NO_LIMIT_MS UINT32_MAX /* Value of wait_ms for no timeout. */
 #define LOCKMGR_WATCH_MS_MAX 60000u
-#define LOCKMGR_REPLY_MAX 1000u              /* Maximum holders or lost tickets in one reply. */
-#define LOCKMGR_TICKETS_MAX 16384u          /* Maximum tickets per owner. Bounds the time that removing an owner takes. */
-#define LOCKMGR_WATCH_HOLDERS 16u                   /* Watches of locks with more holders than this are rate-limited. */
+#define LOCKMGR_REPLY_MAX 1000u    /* Maximum holders or lost tickets in one reply. */
+#define LOCKMGR_TICKETS_MAX 16384u /* Maximum tickets per owner. Bounds the time that removing an owner takes. */
+#define LOCKMGR_WATCH_HOLDERS 16u  /* Watches of locks with more holders than this are rate-limited. */
 #define LOCKMGR_WATCH_INTERVAL_NS UINT64_C(200000000) /* Minimum interval between rate-limited watch replies. */
 
 /* Layout of the lock word: the lock number above a 16-bit holder count, in which all ones means exclusive. */
@@ -61,16 +65,17 @@ struct lock_owner_id {
 };
 
 enum lockmgr_result {
-    LOCKMGR_DONE,             /* The request is complete. */
-    LOCKMGR_WAITING,          /* The reply will be delivered through a callback. */
-    LOCKMGR_RETRY,            /* No effect; retry. The lock word cannot be read now, a waiter's lease expired, or the server is stopping. */
+    LOCKMGR_DONE,    /* The request is complete. */
+    LOCKMGR_WAITING, /* The reply will be delivered through a callback. */
+    /* No effect; retry. The lock word cannot be read now, a waiter's lease expired, or the server is stopping. */
+    LOCKMGR_RETRY,
     LOCKMGR_NO_MEMORY,        /* No effect: out of memory. */
     LOCKMGR_TOO_MANY_TICKETS, /* No effect: the owner already has LOCKMGR_TICKETS_MAX tickets. */
     LOCKMGR_TOO_MANY_OWNERS,  /* No effect: the user already has LOCKMGR_DETACHED_MAX detached owners. */
     LOCKMGR_NEWER_CONNECTION, /* No effect: the owner has a newer connection. */
-    LOCKMGR_MISUSE,           /* No effect: the ticket belongs to another lock or mode, or the owner is of the other kind. */
-    LOCKMGR_REPLACED,         /* Not acquired: the memory was replaced after the client started to wait. */
-    LOCKMGR_DISCONNECTED      /* For waiters only: the connection has closed, or the owner has a newer one. */
+    LOCKMGR_MISUSE,      /* No effect: the ticket belongs to another lock or mode, or the owner is of the other kind. */
+    LOCKMGR_REPLACED,    /* Not acquired: the memory was replaced after the client started to wait. */
+    LOCKMGR_DISCONNECTED /* For waiters only: the connection has closed, or the owner has a newer one. */
 };
 
 struct lockmgr_grant {
@@ -82,35 +87,42 @@ struct lockmgr_grant {
 };
 
 struct lockmgr_callbacks {
-    /** Reserves `count` lock numbers that no server has used with this memory. Returns the first, which is at least `minimum`. */
+    /** Reserves `count` lock numbers that no server has used with this memory. Returns the first, which is at least
+     *  `minimum`. */
     uint64_t (*reserve)(void *arg, uint64_t minimum, uint64_t count);
-    /** Compare-and-swap: writes `desired` if the word equals *found, else stores the word in *found. Returns false, with no effect, if it
-     *  must be retried later. */
+    /** Compare-and-swap: writes `desired` if the word equals *found, else stores the word in *found. Returns false,
+     *  with no effect, if it must be retried later. */
     bool (*swap)(void *arg, uint64_t address, uint64_t *found, uint64_t desired);
     bool (*read)(void *arg, uint64_t address, uint64_t *found); /* Returns false if it must be retried later. */
-    /** These two deliver the result of a request that waited for a lock, or for a change to one. They may call no function of this module except
-     *  lockmgr_describe_lock(). */
+    /** These two deliver the result of a request that waited for a lock, or for a change to one. They may call no
+     *  function of this module except lockmgr_describe_lock(). */
     void (*on_acquire_result)(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_grant *grant);
     void (*on_watch_result)(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_lock *lock);
-    /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were passed this connection. NULL allows
-     *  every lock. */
+    /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were
+     *  passed this connection. NULL allows every lock. */
     bool (*may_hold)(void *arg, const struct lockmgr_conn *conn, uint64_t address);
     void *arg;
 };
 
 struct lockmgr_options {
     struct lockmgr_callbacks callbacks;
-    uint64_t memory_id;    /* ID of the node's memory contents. A restore changes it. */
-    bool never_restored;   /* The memory was never restored, so a claim needs only the lock's number, and its memory ID is not compared. */
-    uint64_t utc_ns;       /* Current time. Lock numbers derive from it, so that they exceed those issued before memory was lost. */
-    uint64_t grace_ns;     /* How long held locks may be reclaimed, or 0 if the memory does not come from an earlier server. */
-    bool replaced;         /* Used if grace_ns is 0: the memory was replaced, but clients may still believe that they hold locks from an earlier server. */
-    uint64_t bytes_max;    /* Memory limit. */
-    uint64_t seed;         /* Hash seed, so that clients cannot force collisions. */
+    uint64_t memory_id; /* ID of the node's memory contents. A restore changes it. */
+    /* The memory was never restored, so a claim needs only the lock's number, and its memory ID is not compared. */
+    bool never_restored;
+    /* Current time. Lock numbers derive from it, so that they exceed those issued before memory was lost. */
+    uint64_t utc_ns;
+    /* How long held locks may be reclaimed, or 0 if the memory does not come from an earlier server. */
+    uint64_t grace_ns;
+    /* Used if grace_ns is 0: the memory was replaced, but clients may still believe that they hold locks from an
+     * earlier server. */
+    bool replaced;
+    uint64_t bytes_max; /* Memory limit. */
+    uint64_t seed;      /* Hash seed, so that clients cannot force collisions. */
 };
 
 /** Creates a lock manager. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status lockmgr_open(struct lockmgr **manager, const struct lockmgr_options *options, uint64_t now_ns, struct err *err);
+MUST_CHECK enum mcomp_status lockmgr_open(struct lockmgr **manager, const struct lockmgr_options *options,
+                                          uint64_t now_ns, struct err *err);
 /** Frees all lock state. No request may be waiting: see lockmgr_shut_down(). Accepts NULL. */
 void lockmgr_close(struct lockmgr *manager);
 
@@ -119,32 +131,34 @@ struct lockmgr_request {
     uint64_t ticket, address;
     uint64_t value, memory_id; /* Lock value and memory ID of a lock that the client already holds, or 0. */
     /* The remaining fields are used only to acquire. */
-    uint64_t waited_ns;        /* How long the client has already waited, possibly on an earlier server. */
+    uint64_t waited_ns; /* How long the client has already waited, possibly on an earlier server. */
     bool shared;
-    bool detached;             /* The owner belongs to no connection. */
+    bool detached; /* The owner belongs to no connection. */
     uint32_t wait_ms, lease_ms;
-    const char *name;          /* borrowed for the call */
-    uint16_t user;             /* Number of the user. Returned in lockmgr_holder.user, and used to count detached owners. */
+    const char *name; /* borrowed for the call */
+    uint16_t user;    /* Number of the user. Returned in lockmgr_holder.user, and used to count detached owners. */
 };
 
-/** Acquires or reclaims a lock. If this returns LOCKMGR_WAITING, immediately attach a request to *ticket with lockmgr_attach_request(). */
-enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lockmgr_request *request, uint64_t now_ns,
-                             struct lockmgr_grant *grant, struct lockmgr_ticket **ticket);
+/** Acquires or reclaims a lock. If this returns LOCKMGR_WAITING, immediately attach a request to *ticket with
+ *  lockmgr_attach_request(). */
+enum lockmgr_result lockmgr_acquire(struct lockmgr *manager, struct lockmgr_conn *conn,
+                                    const struct lockmgr_request *request, uint64_t now_ns, struct lockmgr_grant *grant,
+                                    struct lockmgr_ticket **ticket);
 void lockmgr_attach_request(struct lockmgr_ticket *ticket, void *request);
 
 /** Releases a lock or cancels a wait. Sets *held if the ticket held the lock. */
-enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lockmgr_request *request, uint64_t now_ns, bool *held);
+enum lockmgr_result lockmgr_release(struct lockmgr *manager, struct lockmgr_conn *conn,
+                                    const struct lockmgr_request *request, uint64_t now_ns, bool *held);
 
-/** Renews the owner's lease or, if `end` is set, releases all its locks. Sets *known if the owner has any tickets. Stores the tickets that
- *  it has lost in `lost`, which must hold LOCKMGR_REPLY_MAX elements. */
-enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lock_owner_id *id, bool end, uint64_t now_ns, bool *known,
-                             uint64_t *lost, size_t *lost_count);
+/** Renews the owner's lease or, if `end` is set, releases all its locks. Sets *known if the owner has any tickets.
+ *  Stores the tickets that it has lost in `lost`, which must hold LOCKMGR_REPLY_MAX elements. */
+enum lockmgr_result lockmgr_renew(struct lockmgr *manager, struct lockmgr_conn *conn, const struct lock_owner_id *id,
+                                  bool end, uint64_t now_ns, bool *known, uint64_t *lost, size_t *lost_count);
 
-/** Calls on_watch_result() when the lock's version differs from `seen_version`, or after `wait_ms`, possibly before returning. If this returns
- *  LOCKMGR_RETRY or LOCKMGR_NO_MEMORY, the callback is never called. */
-enum lockmgr_result lockmgr_watch(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t address, uint64_t seen_version, uint32_t wait_ms,
-                                  uint64_t now_ns,
-                              void *request);
+/** Calls on_watch_result() when the lock's version differs from `seen_version`, or after `wait_ms`, possibly before
+ *  returning. If this returns LOCKMGR_RETRY or LOCKMGR_NO_MEMORY, the callback is never called. */
+enum lockmgr_result lockmgr_watch(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t address,
+                                  uint64_t seen_version, uint32_t wait_ms, uint64_t now_ns, void *request);
 
 struct lockmgr_holder {
     const char *name; /* borrowed from the lock */
@@ -160,7 +174,8 @@ struct lockmgr_lock_info {
 };
 
 /** Describes the lock and its holders. `holders` must hold LOCKMGR_REPLY_MAX elements. */
-void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view, struct lockmgr_holder *holders);
+void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view,
+                           struct lockmgr_holder *holders);
 
 /** Handles a closed connection. Its waiting requests get LOCKMGR_DISCONNECTED before this returns. */
 void lockmgr_on_disconnect(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t now_ns);
@@ -168,12 +183,14 @@ void lockmgr_on_disconnect(struct lockmgr *manager, struct lockmgr_conn *conn, u
 enum lockmgr_conn_need {
     LOCKMGR_NEED_NOTHING,
     LOCKMGR_NEED_CONNECTION, /* The connection's owners hold or wait for locks. */
-    LOCKMGR_NEED_CLOSE       /* Its owners have lost locks without knowing. Close the connection, so that they try to reclaim the locks and find out. */
+    /* Its owners have lost locks without knowing. Close the connection, so that they try to reclaim the locks and find
+     * out. */
+    LOCKMGR_NEED_CLOSE
 };
 enum lockmgr_conn_need lockmgr_connection_need(const struct lockmgr_conn *conn);
 
-/** Call when a client's rights may have changed. Makes the client repeat the requests that wait on this connection, and revokes the locks that it may no
- *  longer hold. */
+/** Call when a client's rights may have changed. Makes the client repeat the requests that wait on this connection, and
+ *  revokes the locks that it may no longer hold. */
 void lockmgr_recheck_rights(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t now_ns);
 
 /** Returns when lockmgr_tick() is next due, or UINT64_MAX if no timer is running. */
@@ -184,15 +201,17 @@ void lockmgr_tick(struct lockmgr *manager, uint64_t now_ns);
 /** Keeps all leases from expiring before `until_ns`. Use it when the node was unable to receive renewals. */
 void lockmgr_extend_leases(struct lockmgr *manager, uint64_t until_ns);
 
-/** Call after a restore, before the new memory is served. All locks are lost and all waiters are rejected; no lock word is written. No lock
- *  is granted until the clients have been notified of their losses. */
+/** Call after a restore, before the new memory is served. All locks are lost and all waiters are rejected; no lock word
+ *  is written. No lock is granted until the clients have been notified of their losses. */
 void lockmgr_on_restore(struct lockmgr *manager, uint64_t memory, uint64_t now_ns);
 
-/** Call before the memory in [from, to) gets a new owner. Its locks are lost, and their waiters and watchers are rejected; no lock word is written. */
+/** Call before the memory in [from, to) gets a new owner. Its locks are lost, and their waiters and watchers are
+ *  rejected; no lock word is written. */
 void lockmgr_reset_range(struct lockmgr *manager, uint64_t from, uint64_t to, uint64_t now_ns);
 
 /** Returns true if the owner has a ticket with this number for this lock, in any state. */
-bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number, uint64_t address);
+bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
+                        uint64_t address);
 
 /** Prepares for shutdown by replying LOCKMGR_RETRY to all waiters. Held locks stay held in memory. */
 void lockmgr_shut_down(struct lockmgr *manager);

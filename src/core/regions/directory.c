@@ -11,21 +11,25 @@
 
 static int compare_by_address(const void *a, const void *b)
 {
-    uint64_t left = ((const struct region_entry *)a)->info.address, right = ((const struct region_entry *)b)->info.address;
+    uint64_t left = ((const struct region_entry *)a)->info.address,
+             right = ((const struct region_entry *)b)->info.address;
     return left < right ? -1 : left > right;
 }
 
 static enum mcomp_status read_header(const struct region_source *source, struct region_header *header, struct err *err)
 {
     uint8_t bytes[REGION_HEADER_BYTES];
-    enum mcomp_status status = source->read(source->self, region_header_address(source->grid_bytes), bytes, sizeof bytes, err);
+    enum mcomp_status status =
+        source->read(source->self, region_header_address(source->grid_bytes), bytes, sizeof bytes, err);
     return status == MCOMP_OK ? region_header_decode(bytes, source->segment_bytes, header, err) : status;
 }
 
 /** Reads the `used` directory slots into `bytes`, last slot first. Each entry is read atomically. */
-static enum mcomp_status read_entries(const struct region_source *source, uint32_t used, uint8_t *bytes, struct err *err)
+static enum mcomp_status read_entries(const struct region_source *source, uint32_t used, uint8_t *bytes,
+                                      struct err *err)
 {
-    uint64_t from = region_header_address(source->grid_bytes) - (uint64_t)used * REGION_ENTRY_BYTES, length = (uint64_t)used * REGION_ENTRY_BYTES;
+    uint64_t from = region_header_address(source->grid_bytes) - (uint64_t)used * REGION_ENTRY_BYTES,
+             length = (uint64_t)used * REGION_ENTRY_BYTES;
     uint64_t piece = source->atomic_bytes / REGION_ENTRY_BYTES * REGION_ENTRY_BYTES;
     enum mcomp_status status = MCOMP_OK;
     for (uint64_t at = 0; status == MCOMP_OK && at < length; at += piece)
@@ -40,19 +44,23 @@ static enum mcomp_status decode_entries(struct region_directory *directory, cons
     for (uint32_t slot = 0; slot < used; slot++) {
         struct region_entry *entry = &directory->entries[directory->count];
         entry->slot = slot;
-        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - slot) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, err);
+        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - slot) * REGION_ENTRY_BYTES,
+                                                       region_directory_start(directory), entry, err);
         if (status != MCOMP_OK)
             return status;
-        if (entry->is_extended && (entry->info.address < directory->grid_bytes ||
-                                   (entry->info.address + entry->info.bytes - 1) / directory->segment_bytes >= GRID_NODES_MAX))
-            return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", slot);
+        if (entry->is_extended &&
+            (entry->info.address < directory->grid_bytes ||
+             (entry->info.address + entry->info.bytes - 1) / directory->segment_bytes >= GRID_NODES_MAX))
+            return err_set(err, MCOMP_DATA_LOSS,
+                           "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", slot);
         directory->count += entry->state != REGION_FREE;
     }
     qsort(directory->entries, directory->count, sizeof *directory->entries, compare_by_address);
     return MCOMP_OK;
 }
 
-enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source, struct err *err)
+enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source,
+                                        struct err *err)
 {
     *directory = (struct region_directory){.grid_bytes = source->grid_bytes, .segment_bytes = source->segment_bytes};
     struct region_header *header = &directory->header, after;
@@ -64,7 +72,8 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
     directory->entries = calloc(capacity + 1, sizeof *directory->entries);
     if (!bytes || !directory->entries)
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
-    /* Every update increments the generation atomically, so the entries are consistent if it is the same before and after reading them. */
+    /* Every update increments the generation atomically, so the entries are consistent if it is the same before and
+     * after reading them. */
     while (status == MCOMP_OK) {
         status = read_entries(source, header->used, bytes, err);
         if (status == MCOMP_OK)
@@ -72,7 +81,8 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
         if (status != MCOMP_OK || after.generation == header->generation)
             break;
         if (after.slots != capacity)
-            status = err_set(err, MCOMP_ABORTED, "the region directory was recreated while it was being read: try again");
+            status =
+                err_set(err, MCOMP_ABORTED, "the region directory was recreated while it was being read: try again");
         *header = after;
     }
     if (status == MCOMP_OK)
@@ -97,14 +107,16 @@ uint8_t *region_directory_encode(const struct region_directory *directory)
     if (!bytes)
         return NULL;
     for (size_t i = 0; i < directory->count; i++)
-        region_entry_encode(&directory->entries[i], bytes + (region_entry_address(directory->grid_bytes, directory->entries[i].slot) - start));
+        region_entry_encode(&directory->entries[i],
+                            bytes + (region_entry_address(directory->grid_bytes, directory->entries[i].slot) - start));
     region_header_encode(&directory->header, bytes + (region_header_address(directory->grid_bytes) - start));
     return bytes;
 }
 
 uint64_t region_directory_start(const struct region_directory *directory)
 {
-    uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.slots * REGION_ENTRY_BYTES;
+    uint64_t begin =
+        region_header_address(directory->grid_bytes) - (uint64_t)directory->header.slots * REGION_ENTRY_BYTES;
     return begin / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
 }
 
@@ -118,7 +130,8 @@ const struct region_entry *region_find(const struct region_directory *directory,
     return NULL;
 }
 
-enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err)
+enum mcomp_status region_lookup(const struct region_directory *directory, const char *name,
+                                const struct region_entry **entry, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     struct suggestion best = {0};
@@ -133,9 +146,11 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
         }
     }
     if (best.word)
-        return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: did you mean %s?", text_quote(name, quoted), best.word);
+        return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: did you mean %s?", text_quote(name, quoted),
+                       best.word);
+    /* others may be hidden */
     return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: %s", text_quote(name, quoted),
-                   named || directory->header.used ? "'mcomp region list' shows those there are" : "the grid has none"); /* others may be hidden */
+                   named || directory->header.used ? "'mcomp region list' shows those there are" : "the grid has none");
 }
 
 uint32_t region_find_migration_slot(const struct region_directory *directory)
@@ -187,7 +202,8 @@ static uint64_t part_order(const struct region_entry *entry)
 
 static int compare_parts(const void *a, const void *b)
 {
-    uint64_t left = part_order(*(const struct region_entry *const *)a), right = part_order(*(const struct region_entry *const *)b);
+    uint64_t left = part_order(*(const struct region_entry *const *)a),
+             right = part_order(*(const struct region_entry *const *)b);
     return left < right ? -1 : left > right;
 }
 
@@ -202,7 +218,8 @@ static bool ranges_cover_all_keys(const struct region_parts *parts)
     return next == UINT64_C(1) << 32;
 }
 
-enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name, struct region_parts *parts, struct err *err)
+enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name,
+                                    struct region_parts *parts, struct err *err)
 {
     char base_of_entry[MCOMP_REGION_NAME_BYTES];
     enum mcomp_status status = region_lookup(directory, base_name, &parts->entry[0], err);
@@ -212,13 +229,16 @@ enum mcomp_status region_list_parts(const struct region_directory *directory, co
     parts->is_ranged = hash_range_is_set(parts->entry[0]->range);
     for (size_t i = 0; i < directory->count && parts->count < REGION_DICT_PARTS_MAX; i++) {
         const struct region_entry *entry = &directory->entries[i];
-        if (entry->state == REGION_IN_USE && hash_range_is_set(entry->range) == parts->is_ranged && region_part_number(&entry->info, base_of_entry) &&
-            strcmp(base_of_entry, base_name) == 0)
+        if (entry->state == REGION_IN_USE && hash_range_is_set(entry->range) == parts->is_ranged &&
+            region_part_number(&entry->info, base_of_entry) && strcmp(base_of_entry, base_name) == 0)
             parts->entry[parts->count++] = entry;
     }
     qsort(parts->entry, parts->count, sizeof(const struct region_entry *), compare_parts);
     if (parts->is_ranged && !ranges_cover_all_keys(parts))
-        return err_set(err, MCOMP_DATA_LOSS, "the parts of %s in the region directory do not cover each key once: drop it, and then restore it by name "
-                       "from a snapshot", base_name);
+        return err_set(
+            err, MCOMP_DATA_LOSS,
+            "the parts of %s in the region directory do not cover each key once: drop it, and then restore it by name "
+            "from a snapshot",
+            base_name);
     return MCOMP_OK;
 }

@@ -11,24 +11,28 @@ struct region_source {
     uint64_t atomic_bytes; /* largest read that is atomic; UINT64_MAX if the source is immutable */
     enum mcomp_status (*read)(void *self, uint64_t address, void *bytes, size_t length, struct err *err);
     void *self;
-    /** Finds the first nonzero byte in [from, to), or yields `to`, which may be past the end of the grid. Needed only by region_move_plan(). */
+    /** Finds the first nonzero byte in [from, to), or yields `to`, which may be past the end of the grid. Needed only
+     *  by region_move_plan(). */
     enum mcomp_status (*find_used)(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err);
 };
 
 struct region_directory {
     uint64_t grid_bytes, segment_bytes; /* grid_bytes covers the initial nodes, and the directory is at its end */
-    uint32_t added_nodes;               /* number of added nodes on which regions may be placed; 0 until the caller sets it */
+    uint32_t added_nodes; /* number of added nodes on which regions may be placed; 0 until the caller sets it */
     struct region_header header;
     struct region_entry *entries; /* owned; all entries except free ones, sorted by address */
     size_t count;
 };
 
 /** Reads a consistent copy of the whole directory.
- *  Owns: on OK the caller calls region_directory_free(). Errors: those of region_header_decode(), region_entry_decode() and the source. */
-MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source, struct err *err);
+ *  Owns: on OK the caller calls region_directory_free(). Errors: those of region_header_decode(), region_entry_decode()
+ *  and the source. */
+MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *directory,
+                                                   const struct region_source *source, struct err *err);
 void region_directory_free(struct region_directory *directory);
 
-/** Encodes the whole directory, from region_directory_start() to the end of its header page. The caller frees the result. Returns NULL if out of memory. */
+/** Encodes the whole directory, from region_directory_start() to the end of its header page. The caller frees the
+ *  result. Returns NULL if out of memory. */
 uint8_t *region_directory_encode(const struct region_directory *directory);
 
 /** Returns the directory's start address, which is also the end of the space available for regions. */
@@ -38,7 +42,8 @@ uint64_t region_directory_start(const struct region_directory *directory);
 const struct region_entry *region_find(const struct region_directory *directory, const char *name);
 
 /** Like region_find(), but fails with NOT_FOUND and a message that suggests the closest name. */
-MUST_CHECK enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err);
+MUST_CHECK enum mcomp_status region_lookup(const struct region_directory *directory, const char *name,
+                                           const struct region_entry **entry, struct err *err);
 
 /** Returns the index of the first free slot that is not reserved for migrations, or header.slots if there is none. */
 uint32_t region_find_free_slot(const struct region_directory *directory);
@@ -49,18 +54,23 @@ uint32_t region_find_migration_slot(const struct region_directory *directory);
 /** Returns the placeholder, or NULL. It must exist before a region is placed on an added node. */
 const struct region_entry *region_find_placeholder(const struct region_directory *directory);
 
-/** Sets the entry's address, and makes it extended if that is on an added node. Returns false if that needs the placeholder, and there is none. */
-MUST_CHECK bool region_set_address(const struct region_directory *directory, struct region_entry *entry, uint64_t address);
+/** Sets the entry's address, and makes it extended if that is on an added node. Returns false if that needs the
+ *  placeholder, and there is none. */
+MUST_CHECK bool region_set_address(const struct region_directory *directory, struct region_entry *entry,
+                                   uint64_t address);
 
 /** The regions of one dictionary. */
 struct region_parts {
     uint32_t count;
     bool is_ranged; /* the entries have hash ranges */
-    const struct region_entry *entry[REGION_DICT_PARTS_MAX]; /* borrowed; sorted by hash range, or without ranges by part number */
+    /* borrowed; sorted by hash range, or without ranges by part number */
+    const struct region_entry *entry[REGION_DICT_PARTS_MAX];
 };
 
-/** Lists the regions of the structure whose first region has this name. Hash ranges cover all keys; part numbers may have gaps.
+/** Lists the regions of the structure whose first region has this name. Hash ranges cover all keys; part numbers may
+ *  have gaps.
  *  Errors: NOT_FOUND; DATA_LOSS if the hash ranges overlap or leave a gap. */
-MUST_CHECK enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name, struct region_parts *parts, struct err *err);
+MUST_CHECK enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name,
+                                               struct region_parts *parts, struct err *err);
 
 #endif

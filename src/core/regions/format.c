@@ -41,7 +41,8 @@ struct entry_layout {
     unsigned address, bytes, type, dimensions;
 };
 static const struct entry_layout plain_layout = {ADDRESS_AT, BYTES_AT, TYPE_AT, DIMENSIONS_AT};
-static const struct entry_layout extended_layout = {EXTENDED_ADDRESS_AT, EXTENDED_BYTES_AT, EXTENDED_TYPE_AT, EXTENDED_DIMENSIONS_AT};
+static const struct entry_layout extended_layout = {EXTENDED_ADDRESS_AT, EXTENDED_BYTES_AT, EXTENDED_TYPE_AT,
+                                                    EXTENDED_DIMENSIONS_AT};
 
 #define NAME_BYTES (MCOMP_REGION_NAME_BYTES - 1)
 #define TYPE_BYTES (MCOMP_REGION_TYPE_BYTES - 1)
@@ -69,14 +70,17 @@ uint32_t region_default_slots(uint64_t segment_bytes)
     return bytes ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES : 0;
 }
 
-enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes, struct region_header *header, struct err *err)
+enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes,
+                                       struct region_header *header, struct err *err)
 {
     if (memcmp(bytes, magic, sizeof magic) != 0)
         return err_set(err, MCOMP_NOT_FOUND, "the grid has no regions yet");
     uint32_t version = le32_get(bytes + VERSION_AT);
     if (version != VERSION)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the grid's region directory has format %" PRIu32 ", and this program knows only format %u: update it", version, VERSION);
+                       "the grid's region directory has format %" PRIu32
+                       ", and this program knows only format %u: update it",
+                       version, VERSION);
     *header = (struct region_header){
         .slots = le32_get(bytes + SLOTS_AT),
         .used = le32_get(bytes + USED_AT),
@@ -85,7 +89,9 @@ enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES],
     };
     if (header->slots == 0 || header->used > header->slots || header->next_id == 0 ||
         (uint64_t)header->slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > segment_bytes)
-        return err_set(err, MCOMP_DATA_LOSS, "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid");
+        return err_set(
+            err, MCOMP_DATA_LOSS,
+            "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid");
     return MCOMP_OK;
 }
 
@@ -121,14 +127,16 @@ static bool is_array_consistent(const struct mcomp_region_info *info)
     if (info->type[0] == 0)
         return info->dimensions == 0;
     return info->dimensions <= MCOMP_REGION_DIMENSIONS_MAX &&
-           region_array_bytes(info->type, info->shape, info->dimensions, &bytes, &ignored) == MCOMP_OK && bytes == info->bytes;
+           region_array_bytes(info->type, info->shape, info->dimensions, &bytes, &ignored) == MCOMP_OK &&
+           bytes == info->bytes;
 }
 
 static bool is_location_valid(const struct region_entry *entry, uint64_t limit)
 {
     const struct mcomp_region_info *info = &entry->info;
     if (entry->is_extended)
-        return entry->is_protected && entry->placeholder < limit && info->address > limit && info->bytes <= UINT64_MAX - info->address;
+        return entry->is_protected && entry->placeholder < limit && info->address > limit &&
+               info->bytes <= UINT64_MAX - info->address;
     return info->address < limit && info->bytes <= limit - info->address;
 }
 
@@ -137,7 +145,8 @@ bool region_entry_is_protected(const uint8_t *bytes)
     return le32_get(bytes + FLAGS_AT) & PROTECTED;
 }
 
-enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err)
+enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit,
+                                      struct region_entry *entry, struct err *err)
 {
     struct mcomp_region_info *info = &entry->info;
     char stored_name[MCOMP_REGION_NAME_BYTES];
@@ -167,25 +176,29 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     if (entry->is_protected)
         entry->range = (struct hash_range){le32_get(bytes + HASH_FIRST_AT), le32_get(bytes + HASH_LAST_AT)};
     bool valid = decode_text_field(stored_name, bytes + NAME_AT, NAME_BYTES) && !strchr(stored_name, ':') &&
-                 region_parse_name(stored_name, info->name, &ignored) == MCOMP_OK && decode_text_field(info->type, bytes + layout->type, TYPE_BYTES);
-    if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && is_location_valid(entry, limit) &&
-        hash_range_is_valid(entry->range) && is_array_consistent(info))
+                 region_parse_name(stored_name, info->name, &ignored) == MCOMP_OK &&
+                 decode_text_field(info->type, bytes + layout->type, TYPE_BYTES);
+    if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 &&
+        is_location_valid(entry, limit) && hash_range_is_valid(entry->range) && is_array_consistent(info))
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", entry->slot);
+    return err_set(err, MCOMP_DATA_LOSS,
+                   "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", entry->slot);
 }
 
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES])
 {
     const struct mcomp_region_info *info = &entry->info;
     const struct entry_layout *layout = entry->is_extended ? &extended_layout : &plain_layout;
-    bool is_protected = entry->is_protected || entry->is_extended || entry->is_suspect || hash_range_is_set(entry->range);
+    bool is_protected =
+        entry->is_protected || entry->is_extended || entry->is_suspect || hash_range_is_set(entry->range);
     char stored_name[MCOMP_REGION_NAME_BYTES];
     region_stored_name(info->name, stored_name);
     memset(bytes, 0, REGION_ENTRY_BYTES);
     le64_put(bytes + ID_AT, info->id);
     le32_put(bytes + STATE_AT, entry->state);
-    le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u) | (is_protected ? PROTECTED : 0u) |
-                                   (entry->is_extended ? EXTENDED : 0u) | (entry->is_suspect ? SUSPECT : 0u));
+    le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u) |
+                                   (is_protected ? PROTECTED : 0u) | (entry->is_extended ? EXTENDED : 0u) |
+                                   (entry->is_suspect ? SUSPECT : 0u));
     if (entry->is_extended) { /* Legacy clients see a region of one byte, inside the placeholder. */
         le64_put(bytes + ADDRESS_AT, entry->placeholder);
         le64_put(bytes + BYTES_AT, 1);
@@ -219,13 +232,15 @@ enum mcomp_status region_check_name(const char *name, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     size_t length = 0;
-    while (length <= NAME_BYTES && name[length] && (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/:", name[length])))
+    while (length <= NAME_BYTES && name[length] &&
+           (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/:", name[length])))
         length++;
     if (name[length] == 0 && region_stored_name_length(name) <= NAME_BYTES && is_letter(name[0]))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT,
-                   "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/:', beginning with a letter%s",
-                   text_quote(name, quoted), NAME_BYTES, strchr(name, ':') ? "; a colon counts as two" : "");
+    return err_set(
+        err, MCOMP_INVALID_ARGUMENT,
+        "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/:', beginning with a letter%s",
+        text_quote(name, quoted), NAME_BYTES, strchr(name, ':') ? "; a colon counts as two" : "");
 }
 
 /** Returns the next character of a name in either spelling, and advances past it. */
@@ -299,18 +314,21 @@ uint32_t region_part_number(const struct mcomp_region_info *info, char base_name
     return is_for_part ? region_parse_part_name(info->name, base_name) : 0;
 }
 
-enum mcomp_status region_format_part_name(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
+enum mcomp_status region_format_part_name(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES],
+                                          struct err *err)
 {
     const char *dict_name = base_name + sizeof REGION_DICT_PREFIX - 1;
-    int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", base_name) :
-                             snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, dict_name);
+    int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", base_name)
+                           : snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, dict_name);
     if (length < (int)MCOMP_REGION_NAME_BYTES && region_stored_name_length(name) <= NAME_BYTES)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the name %s is too long for a dictionary on several nodes: use up to %zu characters", dict_name,
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "the name %s is too long for a dictionary on several nodes: use up to %zu characters", dict_name,
                    MCOMP_REGION_NAME_BYTES - sizeof PART_PREFIX - sizeof "255/" + 1);
 }
 
-/** Parses the decimal number at *at and advances past it. Returns 0 if it is missing, has a leading zero or is too large. */
+/** Parses the decimal number at *at and advances past it. Returns 0 if it is missing, has a leading zero or is too
+ *  large. */
 static uint64_t parse_number(const char **at)
 {
     uint64_t number = 0;
@@ -341,7 +359,8 @@ static bool is_time_unit(const char *text)
 
 uint64_t region_type_bytes(const char *type)
 {
-    if (strnlen(type, TYPE_BYTES + 1) > TYPE_BYTES || !type[0] || !strchr("<>|", type[0]) || !type[1] || !strchr("biufcmMSUV", type[1]))
+    if (strnlen(type, TYPE_BYTES + 1) > TYPE_BYTES || !type[0] || !strchr("<>|", type[0]) || !type[1] ||
+        !strchr("biufcmMSUV", type[1]))
         return 0;
     const char *suffix = type + 2;
     uint64_t bytes = parse_number(&suffix);
@@ -351,18 +370,22 @@ uint64_t region_type_bytes(const char *type)
     return type[1] == 'U' ? bytes * 4 : bytes; /* 4 bytes per character */
 }
 
-enum mcomp_status region_array_bytes(const char *type, const uint64_t *shape, uint32_t dimensions, uint64_t *bytes, struct err *err)
+enum mcomp_status region_array_bytes(const char *type, const uint64_t *shape, uint32_t dimensions, uint64_t *bytes,
+                                     struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     *bytes = region_type_bytes(type);
     if (*bytes == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the type of an array's elements: write it as numpy does, such as f8, uint8 or '>i4'",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is not the type of an array's elements: write it as numpy does, such as f8, uint8 or '>i4'",
                        text_quote(type, quoted));
     if (dimensions > MCOMP_REGION_DIMENSIONS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " dimensions: an array in a region has at most %u", dimensions, MCOMP_REGION_DIMENSIONS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " dimensions: an array in a region has at most %u",
+                       dimensions, MCOMP_REGION_DIMENSIONS_MAX);
     for (uint32_t i = 0; i < dimensions; i++) {
         if (shape[i] == 0)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "dimension %" PRIu32 " of the array is 0: an empty array needs no region", i);
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "dimension %" PRIu32 " of the array is 0: an empty array needs no region", i);
         if (__builtin_mul_overflow(*bytes, shape[i], bytes))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the array is too large: it has more than 2^64 bytes");
     }

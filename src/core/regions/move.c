@@ -6,11 +6,13 @@
 
 #include "core/regions/place.h"
 
-/** Returns the slot count of the new directory. It grows to the default for a new grid only if that overwrites no data of the old grid. */
+/** Returns the slot count of the new directory. It grows to the default for a new grid only if that overwrites no data
+ *  of the old grid. */
 static uint32_t choose_slot_count(const struct region_directory *old, const struct region_directory *moved)
 {
     struct region_directory usual = *moved;
-    uint64_t fit = moved->segment_bytes < REGION_PAGE_BYTES ? 0 : (moved->segment_bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES;
+    uint64_t fit =
+        moved->segment_bytes < REGION_PAGE_BYTES ? 0 : (moved->segment_bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES;
     uint32_t slots = old->header.slots;
     usual.header.slots = region_default_slots(moved->segment_bytes);
     if (usual.header.slots > slots && region_directory_start(&usual) >= region_directory_start(old))
@@ -20,7 +22,8 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
 
 /* ---- regions that must be on a single node ---- */
 
-#define SHIFT_ALIGNMENT ((uint64_t)64 << 10) /* one segment stripe; the block layout of a dictionary, queue or log depends on this alignment */
+/* one segment stripe; the block layout of a dictionary, queue or log depends on this alignment */
+#define SHIFT_ALIGNMENT ((uint64_t)64 << 10)
 
 static uint64_t align_up(uint64_t address)
 {
@@ -32,14 +35,16 @@ static uint64_t region_end(const struct region_entry *entry)
     return entry->info.address + entry->info.bytes;
 }
 
-/** Determines whether a region holds a dictionary, job queue or event log, or is still empty and named like one. The name alone is not
- *  enough, since an application may use it for its own data. */
-static enum mcomp_status detect_structure(const struct region_source *old, const struct region_entry *entry, bool *result, struct err *err)
+/** Determines whether a region holds a dictionary, job queue or event log, or is still empty and named like one. The
+ *  name alone is not enough, since an application may use it for its own data. */
+static enum mcomp_status detect_structure(const struct region_source *old, const struct region_entry *entry,
+                                          bool *result, struct err *err)
 {
     static const uint8_t zeros[8];
     uint8_t magic[sizeof zeros];
     *result = false;
-    if (!region_is_structure_name(entry->info.name) || entry->state != REGION_IN_USE || entry->info.bytes < sizeof magic)
+    if (!region_is_structure_name(entry->info.name) || entry->state != REGION_IN_USE ||
+        entry->info.bytes < sizeof magic)
         return MCOMP_OK;
     enum mcomp_status status = old->read(old->self, entry->info.address, magic, sizeof magic, err);
     *result = status == MCOMP_OK && (memcmp(magic, "mcomp", 5) == 0 || memcmp(magic, zeros, sizeof zeros) == 0);
@@ -47,13 +52,15 @@ static enum mcomp_status detect_structure(const struct region_source *old, const
 }
 
 /** Finds the first nonzero byte in [from, to), ignoring the ranges vacated by moved regions. */
-static enum mcomp_status find_used(const struct region_move *move, const struct region_source *old, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+static enum mcomp_status find_used(const struct region_move *move, const struct region_source *old, uint64_t from,
+                                   uint64_t to, uint64_t *at, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (*at = from; status == MCOMP_OK && *at < to;) {
         status = old->find_used(old->self, *at, to, at, err);
         size_t i = 0;
-        while (i < move->relocation_count && (*at < move->relocations[i].from || *at >= move->relocations[i].from + move->relocations[i].bytes))
+        while (i < move->relocation_count &&
+               (*at < move->relocations[i].from || *at >= move->relocations[i].from + move->relocations[i].bytes))
             i++;
         if (i == move->relocation_count)
             break;
@@ -63,9 +70,11 @@ static enum mcomp_status find_used(const struct region_move *move, const struct 
     return status;
 }
 
-/** Finds a new address on `node` for the relocation that was added last, treating its old range as free. Sets *found to false if there is no space. */
-static enum mcomp_status find_space_on_node(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
-                                            uint32_t node, const struct region_entry *self, bool *found, struct err *err)
+/** Finds a new address on `node` for the relocation that was added last, treating its old range as free. Sets *found to
+ *  false if there is no space. */
+static enum mcomp_status find_space_on_node(const struct region_move *move, const struct region_source *old,
+                                            const struct region_directory *moved, uint32_t node,
+                                            const struct region_entry *self, bool *found, struct err *err)
 {
     struct region_relocation *shift = &move->relocations[move->relocation_count - 1];
     const struct region_span area = region_node_area(moved, node);
@@ -85,13 +94,16 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
 }
 
 /** Plans the move of one region, preferring the nodes that it would straddle. */
-static enum mcomp_status relocate_region(struct region_move *move, const struct region_source *old, const struct region_directory *moved,
-                                   struct region_entry *entry, struct err *err)
+static enum mcomp_status relocate_region(struct region_move *move, const struct region_source *old,
+                                         const struct region_directory *moved, struct region_entry *entry,
+                                         struct err *err)
 {
-    uint32_t nodes = (uint32_t)(moved->grid_bytes / moved->segment_bytes) + moved->added_nodes, first = (uint32_t)(entry->info.address / moved->segment_bytes);
+    uint32_t nodes = (uint32_t)(moved->grid_bytes / moved->segment_bytes) + moved->added_nodes,
+             first = (uint32_t)(entry->info.address / moved->segment_bytes);
     enum mcomp_status status = MCOMP_OK;
     bool found = false;
-    move->relocations[move->relocation_count++] = (struct region_relocation){.from = entry->info.address, .bytes = entry->info.bytes};
+    move->relocations[move->relocation_count++] =
+        (struct region_relocation){.from = entry->info.address, .bytes = entry->info.bytes};
     for (uint32_t i = 0; i < nodes && !found && status == MCOMP_OK; i++)
         status = find_space_on_node(move, old, moved, (first + i) % nodes, entry, &found, err);
     if (found) {
@@ -110,7 +122,8 @@ static bool overlaps_directory(const struct region_directory *directory, const s
 }
 
 /** Relocates the structures that would straddle two nodes, or overlap the directory. */
-static enum mcomp_status relocate_structures(struct region_move *move, const struct region_source *old, struct region_directory *moved, struct err *err)
+static enum mcomp_status relocate_structures(struct region_move *move, const struct region_source *old,
+                                             struct region_directory *moved, struct err *err)
 {
     uint64_t segment = moved->segment_bytes;
     enum mcomp_status status = MCOMP_OK;
@@ -134,13 +147,15 @@ uint64_t region_newest_creation_ns(const struct region_directory *directory)
 {
     uint64_t newest_ns = 0;
     for (size_t i = 0; i < directory->count; i++)
-        newest_ns = directory->entries[i].info.created_ns > newest_ns ? directory->entries[i].info.created_ns : newest_ns;
+        newest_ns =
+            directory->entries[i].info.created_ns > newest_ns ? directory->entries[i].info.created_ns : newest_ns;
     return newest_ns;
 }
 
-/** Finds zeroed memory for the placeholder on the directory's node. Errors: ALREADY_EXISTS if there is none; those of `old`. */
-static enum mcomp_status place_placeholder(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
-                                           uint64_t *address, struct err *err)
+/** Finds zeroed memory for the placeholder on the directory's node. Errors: ALREADY_EXISTS if there is none; those of
+ *  `old`. */
+static enum mcomp_status place_placeholder(const struct region_move *move, const struct region_source *old,
+                                           const struct region_directory *moved, uint64_t *address, struct err *err)
 {
     uint64_t end = region_directory_start(moved);
     for (*address = moved->grid_bytes - moved->segment_bytes; *address + REGION_PLACEHOLDER_BYTES <= end;) {
@@ -152,13 +167,15 @@ static enum mcomp_status place_placeholder(const struct region_move *move, const
             return status;
         *address = (used / REGION_PLACEHOLDER_BYTES + 1) * REGION_PLACEHOLDER_BYTES;
     }
-    return err_set(err, MCOMP_ALREADY_EXISTS, "node %u has no space for the region %s, which regions on added nodes need",
+    return err_set(err, MCOMP_ALREADY_EXISTS,
+                   "node %u has no space for the region %s, which regions on added nodes need",
                    (unsigned)(moved->grid_bytes / moved->segment_bytes - 1), REGION_PLACEHOLDER_NAME);
 }
 
-/** Replaces the placeholder with one on the directory's new node, if any region needs it, and makes exactly the entries after the directory extended. */
-static enum mcomp_status update_extended_entries(const struct region_move *move, const struct region_source *old, struct region_directory *moved,
-                                                 struct err *err)
+/** Replaces the placeholder with one on the directory's new node, if any region needs it, and makes exactly the entries
+ *  after the directory extended. */
+static enum mcomp_status update_extended_entries(const struct region_move *move, const struct region_source *old,
+                                                 struct region_directory *moved, struct err *err)
 {
     const struct region_entry *previous = region_find_placeholder(moved);
     if (previous)
@@ -168,7 +185,8 @@ static enum mcomp_status update_extended_entries(const struct region_move *move,
         placeholder.info.created_ns = region_newest_creation_ns(moved);
         placeholder.slot = region_find_migration_slot(moved);
         if (placeholder.slot == moved->header.slots || region_find(moved, REGION_PLACEHOLDER_NAME))
-            return err_set(err, MCOMP_ALREADY_EXISTS, "the region directory cannot take the region %s, which regions on added nodes need",
+            return err_set(err, MCOMP_ALREADY_EXISTS,
+                           "the region directory cannot take the region %s, which regions on added nodes need",
                            REGION_PLACEHOLDER_NAME);
         enum mcomp_status status = place_placeholder(move, old, moved, &placeholder.info.address, err);
         if (status != MCOMP_OK)
@@ -185,25 +203,29 @@ static enum mcomp_status update_extended_entries(const struct region_move *move,
 
 /* ---- the plan ---- */
 
-static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source, const struct region_directory *old,
-                                    struct region_directory *moved, struct err *err)
+static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source,
+                                    const struct region_directory *old, struct region_directory *moved, struct err *err)
 {
     moved->header.generation++;
     moved->header.slots = choose_slot_count(old, moved);
     if (moved->header.slots < old->header.used)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region directory has %u entries, and a node of this grid has space for only %u",
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the region directory has %u entries, and a node of this grid has space for only %u",
                        (unsigned)old->header.used, (unsigned)moved->header.slots);
     enum mcomp_status status = source->find_used ? relocate_structures(move, source, moved, err) : MCOMP_OK;
-    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots && move->relocation_count == 0 &&
+    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots &&
+                               move->relocation_count == 0 &&
                                (moved->segment_bytes == source->segment_bytes || !region_find_placeholder(moved))))
         return status;
     status = update_extended_entries(move, source, moved, err);
     if (status != MCOMP_OK)
         return status;
-    const struct region_entry *obstacle = region_find_overlap(moved, region_directory_start(moved), moved->grid_bytes, NULL);
+    const struct region_entry *obstacle =
+        region_find_overlap(moved, region_directory_start(moved), moved->grid_bytes, NULL);
     if (obstacle)
-        return err_set(err, MCOMP_ALREADY_EXISTS, "the region %s is at the end of node %u, where the region directory belongs", obstacle->info.name,
-                       (unsigned)(moved->grid_bytes / moved->segment_bytes - 1));
+        return err_set(err, MCOMP_ALREADY_EXISTS,
+                       "the region %s is at the end of node %u, where the region directory belongs",
+                       obstacle->info.name, (unsigned)(moved->grid_bytes / moved->segment_bytes - 1));
     move->old_begin = region_directory_start(old);
     move->old_end = source->grid_bytes;
     move->begin = region_directory_start(moved);
@@ -212,8 +234,8 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
     return move->bytes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
 }
 
-enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *source, uint64_t grid_bytes, uint64_t segment_bytes,
-                                   uint32_t added_nodes, struct err *err)
+enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *source, uint64_t grid_bytes,
+                                   uint64_t segment_bytes, uint32_t added_nodes, struct err *err)
 {
     struct region_directory old;
     *move = (struct region_move){0};
@@ -231,7 +253,8 @@ enum mcomp_status region_move_plan(struct region_move *move, const struct region
     return status;
 }
 
-enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old, struct err *err)
+enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old,
+                                           struct err *err)
 {
     const struct region_span before = {move->begin, move->end < move->old_begin ? move->end : move->old_begin};
     const struct region_span after = {move->begin > move->old_end ? move->begin : move->old_end, move->end};
@@ -242,7 +265,9 @@ enum mcomp_status region_move_check_target(const struct region_move *move, const
         if (status != MCOMP_OK)
             return status;
         if (used < spans[i].to)
-            return err_set(err, MCOMP_ALREADY_EXISTS, "the byte at 0x%llx, where the region directory belongs, is not zero", (unsigned long long)used);
+            return err_set(err, MCOMP_ALREADY_EXISTS,
+                           "the byte at 0x%llx, where the region directory belongs, is not zero",
+                           (unsigned long long)used);
     }
     return MCOMP_OK;
 }
@@ -264,8 +289,8 @@ static bool clip_range(uint64_t address, uint64_t length, uint64_t *from, uint64
     return *from < *to;
 }
 
-enum mcomp_status region_move_apply(const struct region_move *move, const struct region_source *old, uint64_t address, uint64_t length, uint8_t *bytes,
-                                    struct err *err)
+enum mcomp_status region_move_apply(const struct region_move *move, const struct region_source *old, uint64_t address,
+                                    uint64_t length, uint8_t *bytes, struct err *err)
 {
     uint64_t from = move->old_begin, to = move->old_end;
     enum mcomp_status status = MCOMP_OK;
@@ -281,7 +306,8 @@ enum mcomp_status region_move_apply(const struct region_move *move, const struct
         from = move->relocations[i].to;
         to = from + move->relocations[i].bytes;
         if (clip_range(address, length, &from, &to))
-            status = old->read(old->self, move->relocations[i].from + (from - move->relocations[i].to), bytes + (from - address), to - from, err);
+            status = old->read(old->self, move->relocations[i].from + (from - move->relocations[i].to),
+                               bytes + (from - address), to - from, err);
     }
     from = move->begin;
     to = move->end;
@@ -290,7 +316,8 @@ enum mcomp_status region_move_apply(const struct region_move *move, const struct
     return status;
 }
 
-/** Rounds [from, to) to whole pages, and cuts off the part before `address`. Replaces [*begin, *end) with the result if that starts earlier. */
+/** Rounds [from, to) to whole pages, and cuts off the part before `address`. Replaces [*begin, *end) with the result if
+ *  that starts earlier. */
 static void keep_earliest_range(uint64_t address, uint64_t from, uint64_t to, uint64_t *begin, uint64_t *end)
 {
     from = from / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
@@ -309,8 +336,10 @@ uint64_t region_move_next_range(const struct region_move *move, uint64_t address
     keep_earliest_range(address, move->old_begin, move->old_end, &begin, end);
     keep_earliest_range(address, move->begin, move->end, &begin, end);
     for (size_t i = 0; i < move->relocation_count; i++) {
-        keep_earliest_range(address, move->relocations[i].from, move->relocations[i].from + move->relocations[i].bytes, &begin, end);
-        keep_earliest_range(address, move->relocations[i].to, move->relocations[i].to + move->relocations[i].bytes, &begin, end);
+        keep_earliest_range(address, move->relocations[i].from, move->relocations[i].from + move->relocations[i].bytes,
+                            &begin, end);
+        keep_earliest_range(address, move->relocations[i].to, move->relocations[i].to + move->relocations[i].bytes,
+                            &begin, end);
     }
     return begin;
 }

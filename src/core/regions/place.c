@@ -4,9 +4,10 @@
 #include "base/crc32.h"
 #include "base/limits.h"
 
-/** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
-static uint64_t first_fit(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
-                          uint64_t from, uint64_t to)
+/** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or
+ *  UINT64_MAX. */
+static uint64_t first_fit(const struct region_directory *directory, const struct region_spec *spec,
+                          const struct region_span *used, size_t used_count, uint64_t from, uint64_t to)
 {
     for (uint64_t at = from;;) {
         at = (at + spec->alignment - 1) & ~(spec->alignment - 1);
@@ -33,13 +34,15 @@ struct region_span region_area(const struct region_directory *directory, bool ad
     uint64_t begin = directory->grid_bytes, bytes = directory->added_nodes * directory->segment_bytes;
     if (!added)
         return (struct region_span){0, region_directory_start(directory)};
-    /* The end of the last node stays free, because the directory moves there when the data is restored into a grid that starts with all these nodes. */
+    /* The end of the last node stays free, because the directory moves there when the data is restored into a grid that
+     * starts with all these nodes. */
     return (struct region_span){begin, bytes ? begin + bytes - directory_bytes_for(directory->segment_bytes) : begin};
 }
 
 struct region_span region_node_area(const struct region_directory *directory, uint32_t node)
 {
-    uint64_t from = node * directory->segment_bytes, to = from + directory->segment_bytes, end = region_area(directory, from >= directory->grid_bytes).to;
+    uint64_t from = node * directory->segment_bytes, to = from + directory->segment_bytes,
+             end = region_area(directory, from >= directory->grid_bytes).to;
     return (struct region_span){from, end < from ? from : end < to ? end : to};
 }
 
@@ -56,20 +59,23 @@ uint64_t region_free_bytes(const struct region_directory *directory, uint32_t no
     return taken < area.to - area.from ? area.to - area.from - taken : 0;
 }
 
-static uint64_t choose_in_area(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
-                               struct region_span area)
+static uint64_t choose_in_area(const struct region_directory *directory, const struct region_spec *spec,
+                               const struct region_span *used, size_t used_count, struct region_span area)
 {
     uint64_t segment = directory->segment_bytes, address = UINT64_MAX;
-    for (uint64_t node = area.from / segment; node * segment < area.to && address == UINT64_MAX && spec->bytes <= segment; node++) {
+    for (uint64_t node = area.from / segment;
+         node * segment < area.to && address == UINT64_MAX && spec->bytes <= segment; node++) {
         const struct region_span on_node = region_node_area(directory, (uint32_t)node);
         if (spec->node == MCOMP_NO_NODE || spec->node == node)
             address = first_fit(directory, spec, used, used_count, on_node.from, on_node.to);
     }
-    return address == UINT64_MAX && spec->node == MCOMP_NO_NODE ? first_fit(directory, spec, used, used_count, area.from, area.to) : address;
+    return address == UINT64_MAX && spec->node == MCOMP_NO_NODE
+               ? first_fit(directory, spec, used, used_count, area.from, area.to)
+               : address;
 }
 
-bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
-                           uint64_t *address)
+bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec,
+                           const struct region_span *used, size_t used_count, uint64_t *address)
 {
     *address = choose_in_area(directory, spec, used, used_count, region_area(directory, false));
     if (*address == UINT64_MAX)
@@ -84,7 +90,8 @@ uint32_t region_preferred_node(const char *part_name, uint32_t nodes)
     return (crc32_compute(name, strlen(name)) % nodes + region_parse_part_name(part_name, NULL)) % nodes;
 }
 
-const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self)
+const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to,
+                                               const struct region_entry *self)
 {
     for (size_t i = 0; i < directory->count; i++) {
         const struct region_entry *entry = &directory->entries[i];

@@ -15,7 +15,8 @@ struct region_spec {
     uint32_t node;             /* required node, or MCOMP_NO_NODE for any (the region may then span nodes) */
 };
 
-/** Returns the addresses that regions may have: on the initial nodes, or with `added` on the added nodes. No region extends from one to the other. */
+/** Returns the addresses that regions may have: on the initial nodes, or with `added` on the added nodes. No region
+ *  extends from one to the other. */
 struct region_span region_area(const struct region_directory *directory, bool added);
 
 /** Returns the addresses that regions may have on one node. */
@@ -24,17 +25,20 @@ struct region_span region_node_area(const struct region_directory *directory, ui
 /** Returns the number of bytes in region_node_area() that belong to no region. */
 uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node);
 
-/** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested, finds the lowest address
- *  overall. Tries both on the initial nodes first, and then on the added ones. Avoids existing regions, dropped regions that are not yet zeroed,
- *  and the `used` ranges (in any order). Returns false if there is no space. */
-bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
-                  uint64_t *address);
+/** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested,
+ *  finds the lowest address overall. Tries both on the initial nodes first, and then on the added ones. Avoids existing
+ *  regions, dropped regions that are not yet zeroed, and the `used` ranges (in any order). Returns false if there is no
+ *  space. */
+bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec,
+                           const struct region_span *used, size_t used_count, uint64_t *address);
 
-/** Returns the initial node that is tried first for a part of a structure. It follows from the part number and a hash of the stored name without its prefix,
- *  as in all clients. Structures with the same name thus share a node, and a transaction on them involves only that node. */
+/** Returns the initial node that is tried first for a part of a structure. It follows from the part number and a hash
+ *  of the stored name without its prefix, as in all clients. Structures with the same name thus share a node, and a
+ *  transaction on them involves only that node. */
 uint32_t region_preferred_node(const char *part_name, uint32_t nodes);
 
 /** Returns the first live or dropped region other than `self` that overlaps [from, to), or NULL. */
-const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self);
+const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to,
+                                               const struct region_entry *self);
 
 #endif

@@ -8,10 +8,12 @@
 bool region_is_part_of(const struct region_entry *entry, const char *base_name)
 {
     char base_of_entry[MCOMP_REGION_NAME_BYTES];
-    return entry->state == REGION_IN_USE && strcmp(region_part_number(&entry->info, base_of_entry) ? base_of_entry : entry->info.name, base_name) == 0;
+    return entry->state == REGION_IN_USE &&
+           strcmp(region_part_number(&entry->info, base_of_entry) ? base_of_entry : entry->info.name, base_name) == 0;
 }
 
-uint64_t region_growth_allowance(const struct region_directory *directory, const struct region_entry *entry, uint32_t nodes)
+uint64_t region_growth_allowance(const struct region_directory *directory, const struct region_entry *entry,
+                                 uint32_t nodes)
 {
     char buffer[MCOMP_REGION_NAME_BYTES];
     const char *base_name = region_part_number(&entry->info, buffer) ? buffer : entry->info.name;

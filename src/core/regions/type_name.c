@@ -59,6 +59,10 @@ bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
     if (!code)
         return false;
     bool has_no_byte_order = strcmp(code + 1, "1") == 0 || *code == 'S' || *code == 'V';
-    int n = snprintf(type, MCOMP_REGION_TYPE_BYTES, "%c%s%s", has_no_byte_order && *code != 'U' ? '|' : order == '>' ? '>' : '<', code, unit);
+    int n = snprintf(type, MCOMP_REGION_TYPE_BYTES, "%c%s%s",
+                     has_no_byte_order && *code != 'U' ? '|'
+                     : order == '>'                    ? '>'
+                                                       : '<',
+                     code, unit);
     return n > 0 && n < (int)MCOMP_REGION_TYPE_BYTES && region_type_bytes(type) != 0;
 }

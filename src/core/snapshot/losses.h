@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The snapshot rounds that directly followed a node's loss of memory. The last snapshot before each loss is never deleted by the retention policy.
- *  Every snapshot file contains this list, so reading the newest file is enough. */
+/** The snapshot rounds that directly followed a node's loss of memory. The last snapshot before each loss is never
+ *  deleted by the retention policy. Every snapshot file contains this list, so reading the newest file is enough. */
 #ifndef CORE_SNAPSHOT_LOSSES_H
 #define CORE_SNAPSHOT_LOSSES_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-#define LOSSES_MAX 8u /* Maximum length of the list; older losses are dropped. So at most this many files are retained in addition to the setting `keep`. */
+/* Maximum length of the list; older losses are dropped. So at most this many files are retained in addition to the
+ * setting `keep`. */
+#define LOSSES_MAX 8u
 
 /** Distinct rounds in descending order, padded with 0. All zero means no loss. */
 struct loss_list {

@@ -11,9 +11,11 @@
 
 #define US_PER_MS 1000u
 #define CACHE_LINE_BYTES 64u
-#define PREFETCHED_LINES 3u /* Cache lines to prefetch per entry; most entries fit into these. */
+#define PREFETCHED_LINES 3u        /* Cache lines to prefetch per entry; most entries fit into these. */
 #define PREFETCHED_BYTES_MAX 1280u /* The CPU prefetches the remainder of a longer entry by itself. */
-#define GOLDEN_RATIO_32 0x9e3779b9u /* 2^32 divided by the golden ratio. Its multiples are spread evenly modulo 2^32. */
+#define GOLDEN_RATIO_32                                                                           \
+    0x9e3779b9u /* 2^32 divided by the golden ratio. Its multiples are spread evenly modulo 2^32. \
+                 */
 
 /* ---- the region ---- */
 
@@ -22,11 +24,13 @@
 #define LOG_MAGIC "mcomplog"
 #define FORMAT 1u
 #define OPTION_CACHE 1u
-#define OPTION_FOREIGN_KEYS 2u    /* Only with DICT_NEEDS_RANGE. */
-#define OPTION_GENERATION_SHIFT 2u /* The higher bits hold dict.generation. Older programs refuse options that they do not know. */
-#define SLOTS_MIN 8192u           /* Minimum number of slots. The header and a table of this size fit into one block. */
+#define OPTION_FOREIGN_KEYS 2u /* Only with DICT_NEEDS_RANGE. */
+/* The higher bits hold dict.generation. Older programs refuse options that they do not know. */
+#define OPTION_GENERATION_SHIFT 2u
+#define SLOTS_MIN 8192u /* Minimum number of slots. The header and a table of this size fit into one block. */
 #define SLOTS_FOR_BLOCK 64u
-#define INITIAL_BLOCKS 16u        /* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
+/* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
+#define INITIAL_BLOCKS 16u
 #define BLOCKS_MIN 2u
 #define NEWER_FORMAT_TEXT "this was written by a later version of mcomp: update this node"
 #define DAMAGED_TEXT "the header is damaged: a program wrote over it"
@@ -35,26 +39,31 @@
 struct stored_header {
     char magic[8];
     uint32_t format;
-    uint32_t needs;         /* Required features, as DICT_NEEDS_… bits. */
+    uint32_t needs; /* Required features, as DICT_NEEDS_… bits. */
     uint64_t id;
     union {
         struct {
             uint32_t unused_part; /* Always 0. */
             uint32_t parts;       /* As in struct dict. 1 for a queue or log. */
         };
-        struct hash_range range;  /* With DICT_NEEDS_RANGE. */
+        struct hash_range range; /* With DICT_NEEDS_RANGE. */
     };
-    uint32_t options;       /* OPTION_… bits and the generation. For a queue, the maximum attempts per job. */
+    uint32_t options; /* OPTION_… bits and the generation. For a queue, the maximum attempts per job. */
     uint32_t slots;
     uint32_t initial, used; /* As in struct dict. A log stores its current block in `initial`. */
     uint64_t first;
     uint64_t seal;
 };
-_Static_assert(offsetof(struct stored_header, slots) == DICT_SLOTS_AT && offsetof(struct stored_header, first) == DICT_FIRST_AT &&
-                   offsetof(struct stored_header, seal) == DICT_SEAL_AT, "format");
-_Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
-                   offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
-                   offsetof(struct stored_header, initial) == EVENTS_RING_AT && offsetof(struct stored_header, slots) == DICT_RANGE_FIELDS_BYTES,
+_Static_assert(offsetof(struct stored_header, slots) == DICT_SLOTS_AT &&
+                   offsetof(struct stored_header, first) == DICT_FIRST_AT &&
+                   offsetof(struct stored_header, seal) == DICT_SEAL_AT,
+               "format");
+_Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES &&
+                   offsetof(struct stored_header, used) == DICT_USED_AT &&
+                   offsetof(struct stored_header, needs) == DICT_NEEDS_AT &&
+                   offsetof(struct stored_header, id) == DICT_ID_AT &&
+                   offsetof(struct stored_header, initial) == EVENTS_RING_AT &&
+                   offsetof(struct stored_header, slots) == DICT_RANGE_FIELDS_BYTES,
                "format");
 
 static uint32_t count_fitting_blocks(uint64_t bytes, uint64_t first)
@@ -63,7 +72,8 @@ static uint32_t count_fitting_blocks(uint64_t bytes, uint64_t first)
     return blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
 }
 
-/** Returns the first region offset from `end` on that is block-aligned in the segment. The region starts at `offset`. */
+/** Returns the first region offset from `end` on that is block-aligned in the segment. The region starts at
+ *  `offset`. */
 static uint64_t first_block_offset(uint64_t offset, uint64_t end)
 {
     return end + (DICT_BLOCK_BYTES - (offset + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
@@ -80,7 +90,8 @@ uint32_t dict_default_slots(uint64_t bytes)
 static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, struct stored_header *header)
 {
     uint32_t slots = dict_default_slots(bytes);
-    const struct dict dict = {.slots = slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
+    const struct dict dict = {.slots = slots,
+                              .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
     uint64_t first = first_block_offset(offset, dict_table_end(&dict));
     /* A queue starts with one block, because taking a job checks every used block. */
     uint32_t blocks = count_fitting_blocks(bytes, first), minimum = dict.attempts ? 1 : INITIAL_BLOCKS;
@@ -95,17 +106,21 @@ static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_
     return blocks >= BLOCKS_MIN;
 }
 
-bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options)
+bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id,
+                      const struct dict_options *options)
 {
-    struct stored_header header = {
-        .magic = MAGIC, .id = hash_range_toggle_id(options->range, id), .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
+    struct stored_header header = {.magic = MAGIC,
+                                   .id = hash_range_toggle_id(options->range, id),
+                                   .parts = options->parts,
+                                   .options = options->cache ? OPTION_CACHE : 0};
     bool fits = init_header(head, bytes, offset, &header);
     if (hash_range_is_set(options->range))
         dict_set_range(head, options->range, false);
     return fits;
 }
 
-bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts)
+bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id,
+                            uint32_t attempts)
 {
     struct stored_header header = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
     return init_header(head, bytes, offset, &header);
@@ -113,26 +128,38 @@ bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uin
 
 bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
-    const struct stored_header header = {
-        .magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block_offset(offset, DICT_HEADER_BYTES)};
+    const struct stored_header header = {.magic = LOG_MAGIC,
+                                         .format = FORMAT,
+                                         .id = id,
+                                         .parts = 1,
+                                         .used = 1,
+                                         .first = first_block_offset(offset, DICT_HEADER_BYTES)};
     memcpy(head, &header, sizeof header);
     return count_fitting_blocks(bytes, header.first) >= BLOCKS_MIN;
 }
 
 /** Parses the header of an event log. Errors: as dict_parse_header(). */
-static enum mcomp_status parse_log_header(const struct stored_header *found, uint64_t bytes, struct dict *dict, struct err *err)
+static enum mcomp_status parse_log_header(const struct stored_header *found, uint64_t bytes, struct dict *dict,
+                                          struct err *err)
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
-    *dict = (struct dict){.id = found->id, .seed = found->id, .first = found->first, .used = found->used,
-                          .blocks = count_fitting_blocks(bytes, found->first), .is_log = true, .current = found->initial};
+    *dict = (struct dict){.id = found->id,
+                          .seed = found->id,
+                          .first = found->first,
+                          .used = found->used,
+                          .blocks = count_fitting_blocks(bytes, found->first),
+                          .is_log = true,
+                          .current = found->initial};
     if (found->first < DICT_HEADER_BYTES || dict->current >= dict->used)
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
 }
 
-/** Parses a header that is neither a dictionary's nor a job queue's. Not inlined, to keep dict_parse_header() short for those two. */
-static __attribute__((noinline)) enum mcomp_status parse_other_header(const uint8_t *header, uint64_t bytes, struct dict *dict, struct err *err)
+/** Parses a header that is neither a dictionary's nor a job queue's. Not inlined, to keep dict_parse_header() short for
+ *  those two. */
+static __attribute__((noinline)) enum mcomp_status parse_other_header(const uint8_t *header, uint64_t bytes,
+                                                                      struct dict *dict, struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     struct stored_header found;
@@ -141,10 +168,12 @@ static __attribute__((noinline)) enum mcomp_status parse_other_header(const uint
         return parse_log_header(&found, bytes, dict, err);
     if (memcmp(header, zeros, sizeof zeros) == 0)
         return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something other than a dictionary, a job queue or a log: choose another name");
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "the region holds something other than a dictionary, a job queue or a log: choose another name");
 }
 
-enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict,
+                                    struct err *err)
 {
     struct stored_header found;
     memcpy(&found, header, sizeof found);
@@ -153,7 +182,8 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
         return parse_other_header(header, bytes, dict, err);
     struct hash_range range = {0};
     bool has_foreign_keys = false;
-    if (!is_queue && found.needs & DICT_NEEDS_RANGE) { /* Take out the range, so that the checks below apply to both kinds of header. */
+    /* Take out the range, so that the checks below apply to both kinds of header. */
+    if (!is_queue && found.needs & DICT_NEEDS_RANGE) {
         range = found.range;
         has_foreign_keys = found.options & OPTION_FOREIGN_KEYS;
         found.needs &= ~DICT_NEEDS_RANGE;
@@ -161,20 +191,31 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
         found.unused_part = 0;
         found.parts = range.first < range.last;
     }
-    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS | DICT_NEEDS_DOUBLINGS) || found.unused_part ||
-        found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & OPTION_FOREIGN_KEYS))
+    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS | DICT_NEEDS_DOUBLINGS) ||
+        found.unused_part || found.parts > (is_queue ? 1 : DICT_PARTS_MAX) ||
+        (!is_queue && found.options & OPTION_FOREIGN_KEYS))
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
-    *dict = (struct dict){.id = hash_range_toggle_id(range, found.id), .seed = found.id, .range = range, .has_foreign_keys = has_foreign_keys,
-                          .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
-                          .blocks = count_fitting_blocks(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
-                          .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
-                          .attempts = is_queue ? found.options : 0, .generation = is_queue ? 0 : found.options >> OPTION_GENERATION_SHIFT};
+    *dict = (struct dict){.id = hash_range_toggle_id(range, found.id),
+                          .seed = found.id,
+                          .range = range,
+                          .has_foreign_keys = has_foreign_keys,
+                          .first = found.first,
+                          .slots = found.slots,
+                          .initial = found.initial,
+                          .used = found.used,
+                          .blocks = count_fitting_blocks(bytes, found.first),
+                          .cache = !is_queue && found.options & OPTION_CACHE,
+                          .parts = found.parts,
+                          .has_pieces = found.needs & DICT_NEEDS_PIECES,
+                          .has_windows = found.needs & DICT_NEEDS_WINDOWS,
+                          .attempts = is_queue ? found.options : 0,
+                          .generation = is_queue ? 0 : found.options >> OPTION_GENERATION_SHIFT};
     dict->doublings = (found.needs & DICT_NEEDS_DOUBLINGS) >> DICT_DOUBLINGS_SHIFT;
     if (is_queue && dict->blocks > dict->slots)
         dict->blocks = dict->slots;
     bool is_power = found.slots >> dict->doublings && (found.slots & (found.slots - 1)) == 0;
-    if (!is_power || found.parts == 0 || found.first < dict_table_end(dict) || found.initial == 0 || found.initial > found.slots ||
-        found.initial > found.used || (is_queue && found.options == 0))
+    if (!is_power || found.parts == 0 || found.first < dict_table_end(dict) || found.initial == 0 ||
+        found.initial > found.slots || found.initial > found.used || (is_queue && found.options == 0))
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     if (found.used > dict->blocks)
         return err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
@@ -184,7 +225,8 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
 bool dict_has_magic(const uint8_t header[DICT_HEADER_BYTES])
 {
     const size_t bytes = sizeof MAGIC - 1;
-    return memcmp(header, MAGIC, bytes) == 0 || memcmp(header, QUEUE_MAGIC, bytes) == 0 || memcmp(header, LOG_MAGIC, bytes) == 0;
+    return memcmp(header, MAGIC, bytes) == 0 || memcmp(header, QUEUE_MAGIC, bytes) == 0 ||
+           memcmp(header, LOG_MAGIC, bytes) == 0;
 }
 
 void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block)
@@ -233,15 +275,16 @@ uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece
 
 /** Result of searching a block for a key. */
 struct search_result {
-    uint32_t at;             /* Position of the entry in units, or 0 if the key is absent. */
-    uint32_t link;           /* Offset of the link that points to the entry, or of the chain head if the key is absent. */
+    uint32_t at;   /* Position of the entry in units, or 0 if the key is absent. */
+    uint32_t link; /* Offset of the link that points to the entry, or of the chain head if the key is absent. */
     struct entry_header entry;
-    bool live;               /* The entry exists and has not expired. */
+    bool live; /* The entry exists and has not expired. */
 };
 
 /** Searches the block for a key. Returns false if the block is damaged. */
-static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_header *header, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
-                               uint64_t now_ms, struct search_result *found)
+static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_header *header, uint64_t hash,
+                                   const void *key, uint32_t key_bytes, bool is_piece, uint64_t now_ms,
+                                   struct search_result *found)
 {
     *found = (struct search_result){.link = chain_offset(hash)};
     uint32_t link = found->link, left = header->entries;
@@ -249,9 +292,11 @@ static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_head
         struct entry_header entry;
         if (left-- == 0 || !entry_header_load(block, header, at, &entry))
             return false;
-        if (entry.key_bytes != key_bytes || memcmp(entry_key(block, at), key, key_bytes) != 0 || entry_is_piece(&entry) != is_piece)
+        if (entry.key_bytes != key_bytes || memcmp(entry_key(block, at), key, key_bytes) != 0 ||
+            entry_is_piece(&entry) != is_piece)
             continue;
-        *found = (struct search_result){.at = at, .link = link, .entry = entry, .live = !entry_has_expired(&entry, now_ms)};
+        *found =
+            (struct search_result){.at = at, .link = link, .entry = entry, .live = !entry_has_expired(&entry, now_ms)};
         return true;
     }
     return true;
@@ -261,12 +306,13 @@ _Static_assert(offsetof(struct entry_header, next) == 0, "an entry is the link t
 static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_header *header, struct dict_entry *entry)
 {
     const uint8_t *key = entry_key(block, at);
-    *entry = (struct dict_entry){.key = key, .key_bytes = header->key_bytes, .version = header->version, .expiry_ms = entry_expiry_ms(header)};
+    *entry = (struct dict_entry){
+        .key = key, .key_bytes = header->key_bytes, .version = header->version, .expiry_ms = entry_expiry_ms(header)};
     entry->value = (struct dict_value){entry_type(header), header->value_bytes, key + header->key_bytes};
 }
 
-HOT_PATH enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
-                                   struct dict_entry *entry)
+HOT_PATH enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key,
+                                   uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
 {
     struct block_header header;
     struct search_result found;
@@ -278,7 +324,8 @@ HOT_PATH enum dict_status dict_get(const uint8_t *block, uint32_t generation, ui
     return DICT_DONE;
 }
 
-enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value)
+enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece,
+                                struct dict_value *value)
 {
     struct block_header header;
     struct search_result found;
@@ -311,14 +358,16 @@ uint32_t dict_prefetch_remainder(const uint8_t *block, uint32_t entry_offset)
         return 0;
     uint32_t next = load_link(block, entry_offset) % UNITS_END * UNIT;
     uint32_t bytes = load_link(block, entry_offset + (uint32_t)offsetof(struct entry_header, units)) * UNIT;
-    for (uint32_t at = PREFETCHED_LINES * CACHE_LINE_BYTES; at < bytes && at < PREFETCHED_BYTES_MAX; at += CACHE_LINE_BYTES)
+    for (uint32_t at = PREFETCHED_LINES * CACHE_LINE_BYTES; at < bytes && at < PREFETCHED_BYTES_MAX;
+         at += CACHE_LINE_BYTES)
         __builtin_prefetch(block + entry_offset + at);
     for (uint32_t line = 0; line < PREFETCHED_LINES; line++)
         __builtin_prefetch(block + next + line * CACHE_LINE_BYTES);
     return next;
 }
 
-enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg)
+enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms,
+                               dict_entry_visitor *visit, void *arg)
 {
     struct block_header header;
     if (!block_header_load(block, &header))
@@ -329,7 +378,8 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return DICT_DAMAGED;
-            if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry))
+            if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms) ||
+                entry_is_foreign(dict, block, at, &entry))
                 continue;
             struct dict_entry shown;
             fill_entry(block, at, &entry, &shown);
@@ -339,13 +389,15 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
     return left == 0 ? DICT_DONE : DICT_DAMAGED;
 }
 
-bool dict_parse_counts(const struct dict *dict, const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
+bool dict_parse_counts(const struct dict *dict, const uint8_t bytes[DICT_BLOCK_HEADER_BYTES],
+                       struct dict_counts *counts)
 {
     struct block_header header;
     if (!block_header_load(bytes, &header))
         return false;
-    *counts = (struct dict_counts){header.entries - header.pieces, (uint32_t)(header.end - UNITS_BEGIN - header.dead) * UNIT,
-                                   header.end * UNIT, header.evicted};
+    *counts =
+        (struct dict_counts){header.entries - header.pieces, (uint32_t)(header.end - UNITS_BEGIN - header.dead) * UNIT,
+                             header.end * UNIT, header.evicted};
     if (block_is_cleared(&header, dict->generation))
         counts->entries = counts->used_bytes = 0;
     return true;
@@ -354,11 +406,15 @@ bool dict_parse_counts(const struct dict *dict, const uint8_t bytes[DICT_BLOCK_H
 /** Returns the space that the pieces of a long value take in their blocks. */
 static uint64_t total_piece_bytes(uint32_t value_bytes)
 {
-    uint32_t full = value_bytes / DICT_PIECE_BYTES, remainder = value_bytes % DICT_PIECE_BYTES, key_bytes = sizeof(struct dict_piece);
-    return ((uint64_t)full * entry_units(key_bytes + DICT_PIECE_BYTES) + (remainder ? entry_units(key_bytes + remainder) : 0)) * UNIT;
+    uint32_t full = value_bytes / DICT_PIECE_BYTES, remainder = value_bytes % DICT_PIECE_BYTES,
+             key_bytes = sizeof(struct dict_piece);
+    return ((uint64_t)full * entry_units(key_bytes + DICT_PIECE_BYTES) +
+            (remainder ? entry_units(key_bytes + remainder) : 0)) *
+           UNIT;
 }
 
-bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired)
+bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t now_ms,
+                        struct dict_expired_counts *expired)
 {
     struct block_header header;
     if (!block_header_load(block, &header))
@@ -369,10 +425,12 @@ bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t 
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return false;
-            if (entry_is_piece(&entry) || !(entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry)))
+            if (entry_is_piece(&entry) ||
+                !(entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry)))
                 continue;
             expired->entries++;
-            expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? total_piece_bytes(entry_long_ref(block, at, &entry).bytes) : 0);
+            expired->bytes += entry.units * UNIT +
+                              (entry_is_long(&entry) ? total_piece_bytes(entry_long_ref(block, at, &entry).bytes) : 0);
         }
     }
     return left == 0;
@@ -439,14 +497,18 @@ static enum dict_status store_value(struct eval_context *eval, const struct dict
     if (value->bytes > DICT_STORED_BYTES_MAX || eval->is_cleared)
         return DICT_NO_SPACE;
     uint32_t bytes = step->key_bytes + value->bytes, units = entry_units(bytes), at = found->at;
-    struct entry_header entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
-                               .value_bytes = (uint16_t)value->bytes, .end = expiry_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT,
-                               .version = next_version(eval)};
+    struct entry_header entry = {.next = found->entry.next,
+                                 .units = found->entry.units,
+                                 .key_bytes = (uint16_t)step->key_bytes,
+                                 .value_bytes = (uint16_t)value->bytes,
+                                 .end = expiry_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT,
+                                 .version = next_version(eval)};
     entry.end |= step->is_piece ? ENTRY_PIECE : 0;
     if (!at || entry.units < units) {
         if (eval->head.end + units > UNITS_END)
             return DICT_NO_SPACE;
-        entry.next = at ? entry.next : load_link(eval->block, found->link); /* A new key goes to the front of its chain. */
+        /* A new key goes to the front of its chain. */
+        entry.next = at ? entry.next : load_link(eval->block, found->link);
         entry.units = (uint16_t)units;
         eval->head.dead = (uint16_t)(eval->head.dead + found->entry.units);
         eval->head.entries = (uint16_t)(eval->head.entries + !at);
@@ -537,7 +599,8 @@ static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context
     limiter_allow(eval->step, eval->found.live ? &entry.value : NULL, eval->now_us, &state, eval->result);
     if (!eval->result->allowed)
         return DICT_DONE;
-    return store_value(eval, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
+    return store_value(eval, &(struct dict_value){DICT_LIMIT, state.bytes, state.data},
+                       le64_get(state.data) / US_PER_MS + 1);
 }
 
 static enum dict_status eval_renew(struct eval_context *eval)
@@ -565,7 +628,8 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
     switch (step->kind) {
     case DICT_PUT:
         return store_value(eval, &step->value,
-                           step->keep_expiry && eval->found.live ? entry_expiry_ms(&eval->found.entry) : expiry_after(eval, step->expire_ms));
+                           step->keep_expiry && eval->found.live ? entry_expiry_ms(&eval->found.entry)
+                                                                 : expiry_after(eval, step->expire_ms));
     case DICT_REMOVE:
         return eval_remove(eval);
     case DICT_ADD:
@@ -586,19 +650,21 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
 static enum dict_status eval_plain(struct eval_context *eval)
 {
     const struct dict_step *step = eval->step;
-    return step->kind == DICT_PUT ? store_value(eval, &step->value, expiry_after(eval, step->expire_ms)) : eval_add(eval);
+    return step->kind == DICT_PUT ? store_value(eval, &step->value, expiry_after(eval, step->expire_ms))
+                                  : eval_add(eval);
 }
 
 /** Evaluates a step on a block whose current header is at `header`. `is_plain` must be a constant. */
-static ALWAYS_INLINE enum dict_status eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
-                                                struct dict_change *change, struct dict_step_result *result, const uint8_t *header, bool is_plain)
+static ALWAYS_INLINE enum dict_status eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step,
+                                                uint64_t now_us, struct dict_change *change,
+                                                struct dict_step_result *result, const uint8_t *header, bool is_plain)
 {
     struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .result = result};
     change->store_count = 0;
     change->refusal = 0;
     *result = (struct dict_step_result){0};
-    if (!block_header_load(header, &eval.head) ||
-        !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
+    if (!block_header_load(header, &eval.head) || !find_key(block, &eval.head, step->hash, step->key, step->key_bytes,
+                                                            step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;
     eval.is_cleared = block_is_cleared(&eval.head, generation);
     if (eval.is_cleared && !step->is_piece)
@@ -606,37 +672,42 @@ static ALWAYS_INLINE enum dict_status eval_step(const uint8_t *block, uint32_t g
     result->found = eval.found.live;
     enum dict_status status = is_plain ? eval_plain(&eval) : eval_by_kind(&eval);
     bool was_long = eval.found.at && entry_is_long(&eval.found.entry);
-    if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
+    if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK &&
+        change->store_count > 0)
         result->released = entry_long_ref(block, eval.found.at, &eval.found.entry);
-    if (status == DICT_DONE && !block_header_is_valid(&eval.head)) /* The counters overflowed, so the block header was already corrupt. */
+    /* The counters overflowed, so the block header was already corrupt. */
+    if (status == DICT_DONE && !block_header_is_valid(&eval.head))
         return DICT_DAMAGED;
     return status;
 }
 
-HOT_PATH enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                         struct dict_step_result *result)
+HOT_PATH enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step,
+                                         uint64_t now_us, struct dict_change *change, struct dict_step_result *result)
 {
     return eval_step(block, generation, step, now_us, change, result, block, false);
 }
 
-HOT_PATH enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
-                                               struct dict_change *change, struct dict_step_result *result)
+HOT_PATH enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t generation, const struct dict_step *step,
+                                               uint64_t now_us, struct dict_change *change,
+                                               struct dict_step_result *result)
 {
     return eval_step(block, generation, step, now_us, change, result, block, true);
 }
 
-enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first, const struct dict_step *step, uint64_t now_us,
-                                       struct dict_change *change)
+enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first,
+                                       const struct dict_step *step, uint64_t now_us, struct dict_change *change)
 {
     struct dict_step_result result;
     bool has_header = first->store_count > 0 && first->store[0].at == 0;
-    return eval_step(block, 0, step, now_us, change, &result, has_header ? (const uint8_t *)first->block_header : block, false);
+    return eval_step(block, 0, step, now_us, change, &result, has_header ? (const uint8_t *)first->block_header : block,
+                     false);
 }
 
 /* ---- the entry that owns a long value ---- */
 
 /** Searches the block for the entry that refers to this piece's long value. Returns false if the block is damaged. */
-static bool find_owner(const uint8_t *block, const struct block_header *header, const struct dict_piece *piece, struct search_result *found)
+static bool find_owner(const uint8_t *block, const struct block_header *header, const struct dict_piece *piece,
+                       struct search_result *found)
 {
     *found = (struct search_result){.link = chain_offset(piece->owner)};
     uint32_t link = found->link, left = header->entries;
@@ -652,17 +723,22 @@ static bool find_owner(const uint8_t *block, const struct block_header *header, 
     return true;
 }
 
-enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms)
+enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, const struct dict_piece *piece,
+                                 uint64_t *expiry_ms)
 {
     struct block_header header;
     struct search_result found;
     if (!block_header_load(block, &header) || !find_owner(block, &header, piece, &found))
         return DICT_DAMAGED;
     *expiry_ms = entry_expiry_ms(&found.entry);
-    return found.at && !block_is_cleared(&header, dict->generation) && !entry_is_foreign(dict, block, found.at, &found.entry) ? DICT_DONE : DICT_REFUSED;
+    return found.at && !block_is_cleared(&header, dict->generation) &&
+                   !entry_is_foreign(dict, block, found.at, &found.entry)
+               ? DICT_DONE
+               : DICT_REFUSED;
 }
 
-enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)
+enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms,
+                                 struct dict_change *change)
 {
     struct eval_context eval = {.block = block, .change = change};
     change->store_count = 0;

@@ -22,22 +22,23 @@
 #define UNITS_END (DICT_BLOCK_BYTES / UNIT)
 
 struct block_header {
-    uint64_t removed;   /* Highest version of any entry that was removed or moved out of this block. */
-    uint16_t end;       /* End of the last entry in 16-byte units, or 0 if the block never had an entry. */
-    uint16_t dead;      /* Free 16-byte units before `end`, left by removed entries. */
-    uint16_t entries;   /* Number of entries, including pieces. */
+    uint64_t removed; /* Highest version of any entry that was removed or moved out of this block. */
+    uint16_t end;     /* End of the last entry in 16-byte units, or 0 if the block never had an entry. */
+    uint16_t dead;    /* Free 16-byte units before `end`, left by removed entries. */
+    uint16_t entries; /* Number of entries, including pieces. */
     uint16_t pieces;
-    uint64_t evicted;   /* Entries that the cache evicted before they expired. */
+    uint64_t evicted;    /* Entries that the cache evicted before they expired. */
     uint32_t generation; /* dict.generation when the block was last rewritten. */
     uint32_t unused;
 };
-_Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEADER_BYTES && DICT_BLOCK_HEADER_BYTES <= CHAINS_AT, "format");
+_Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEADER_BYTES && DICT_BLOCK_HEADER_BYTES <= CHAINS_AT,
+               "format");
 
 struct entry_header {
-    uint16_t next;      /* Next entry in the chain, or 0. */
-    uint16_t units;     /* Space reserved for the entry, in 16-byte units. */
+    uint16_t next;  /* Next entry in the chain, or 0. */
+    uint16_t units; /* Space reserved for the entry, in 16-byte units. */
     uint16_t key_bytes, value_bytes;
-    uint64_t end;       /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
+    uint64_t end; /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
     uint64_t version;
 };
 _Static_assert(sizeof(struct entry_header) == DICT_ENTRY_HEADER_BYTES, "format");
@@ -46,7 +47,8 @@ _Static_assert((UNITS_END - UNITS_BEGIN) / 2 == DICT_BLOCK_ENTRIES_MAX, "an entr
 #define ENTRY_LONG ((uint64_t)DICT_LONG << ENTRY_TYPE_SHIFT)
 #define ENTRY_PIECE (UINT64_C(0x200) << ENTRY_TYPE_SHIFT) /* The entry's key is a struct dict_piece. */
 
-/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may change. */
+/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may
+ *  change. */
 static inline void load_once(void *to, const uint8_t *from, size_t bytes)
 {
     memcpy(to, from, bytes);
@@ -72,8 +74,8 @@ static inline uint16_t load_link(const uint8_t *block, uint32_t at)
 
 static inline bool block_header_is_valid(const struct block_header *header)
 {
-    return header->end >= UNITS_BEGIN && header->end <= UNITS_END && header->dead <= header->end - UNITS_BEGIN && header->entries <= DICT_BLOCK_ENTRIES_MAX &&
-           header->pieces <= header->entries;
+    return header->end >= UNITS_BEGIN && header->end <= UNITS_END && header->dead <= header->end - UNITS_BEGIN &&
+           header->entries <= DICT_BLOCK_ENTRIES_MAX && header->pieces <= header->entries;
 }
 
 /** Loads a block's header. Returns false if it is damaged. */
@@ -84,8 +86,9 @@ static inline bool block_header_load(const uint8_t *block, struct block_header *
     return block_header_is_valid(header);
 }
 
-/** Returns true if the dictionary was cleared since the block was last rewritten. Its entries then count as expired. Its pieces remain valid, because they may
- *  belong to a put that is still running. The block's generation may be higher than `generation` if that was read earlier. */
+/** Returns true if the dictionary was cleared since the block was last rewritten. Its entries then count as expired.
+ *  Its pieces remain valid, because they may belong to a put that is still running. The block's generation may be
+ *  higher than `generation` if that was read earlier. */
 static inline bool block_is_cleared(const struct block_header *header, uint32_t generation)
 {
     return __builtin_expect(header->generation < generation, 0);
@@ -114,20 +117,25 @@ static inline bool entry_is_well_formed(const struct entry_header *entry)
     if (__builtin_expect(type < DICT_LIMIT, 1))
         return type >= DICT_DATA && (!is_number || entry->value_bytes == DICT_NUMBER_BYTES);
     if (type == DICT_LIMIT)
-        return entry->value_bytes % DICT_WINDOW_RECORD_BYTES == DICT_NUMBER_BYTES && entry->value_bytes / DICT_WINDOW_RECORD_BYTES <= DICT_WINDOW_RECORDS_MAX;
+        return entry->value_bytes % DICT_WINDOW_RECORD_BYTES == DICT_NUMBER_BYTES &&
+               entry->value_bytes / DICT_WINDOW_RECORD_BYTES <= DICT_WINDOW_RECORDS_MAX;
     if (entry_is_piece(entry))
-        return entry_type(entry) == DICT_DATA && entry->key_bytes == sizeof(struct dict_piece) && entry->value_bytes > 0;
+        return entry_type(entry) == DICT_DATA && entry->key_bytes == sizeof(struct dict_piece) &&
+               entry->value_bytes > 0;
     type ^= DICT_LONG;
-    return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) && entry->value_bytes >= sizeof(struct dict_long_ref);
+    return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) &&
+           entry->value_bytes >= sizeof(struct dict_long_ref);
 }
 
 /** Loads the header of the entry at unit `at`. Returns false if it is invalid. */
-static inline bool entry_header_load(const uint8_t *block, const struct block_header *header, uint32_t at, struct entry_header *entry)
+static inline bool entry_header_load(const uint8_t *block, const struct block_header *header, uint32_t at,
+                                     struct entry_header *entry)
 {
     if (at < UNITS_BEGIN || at + 2 > header->end)
         return false;
     load_once(entry, block + at * UNIT, sizeof *entry);
-    return at + entry->units <= header->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX && entry->value_bytes <= DICT_STORED_BYTES_MAX &&
+    return at + entry->units <= header->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX &&
+           entry->value_bytes <= DICT_STORED_BYTES_MAX &&
            entry_units((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_is_well_formed(entry);
 }
 
@@ -156,9 +164,11 @@ static inline bool entry_has_expired(const struct entry_header *entry, uint64_t 
 }
 
 /** Returns true if a split has given the entry's key to another part. Such an entry counts as expired. */
-static inline bool entry_is_foreign(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
+static inline bool entry_is_foreign(const struct dict *dict, const uint8_t *block, uint32_t at,
+                                    const struct entry_header *entry)
 {
-    return dict->has_foreign_keys && !entry_is_piece(entry) && !hash_range_contains(dict->range, crc32_compute(entry_key(block, at), entry->key_bytes));
+    return dict->has_foreign_keys && !entry_is_piece(entry) &&
+           !hash_range_contains(dict->range, crc32_compute(entry_key(block, at), entry->key_bytes));
 }
 
 #endif

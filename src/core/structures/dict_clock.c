@@ -3,7 +3,8 @@
 
 #include "core/structures/jobs.h"
 
-#define WALL_TOLERANCE_US INT64_C(100000) /* Differences up to this size are ignored: they may come from reading two clocks one after the other. */
+/* Differences up to this size are ignored: they may come from reading two clocks one after the other. */
+#define WALL_TOLERANCE_US INT64_C(100000)
 
 _Static_assert(JOBS_HEADER_AT + offsetof(struct jobs_header, time_us) == DICT_CLOCK_AT, "format");
 

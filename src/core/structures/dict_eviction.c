@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Frees space in a full block of a dictionary: drops expired entries, evicts those of a cache, or moves some to another block. */
+/** Frees space in a full block of a dictionary: drops expired entries, evicts those of a cache, or moves some to
+ *  another block. */
 #include <stdlib.h>
 
 #include "base/le.h"
@@ -10,9 +11,12 @@
 #include "core/structures/job_records.h"
 
 #define UNITS_ALL (UNITS_END - UNITS_BEGIN)
-#define UNITS_FULL (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. */
+#define UNITS_FULL                                                                                    \
+    (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. \
+                         */
 
-#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT) /* Entries with more units than this are treated like the pieces of long values. */
+/* Entries with more units than this are treated like the pieces of long values. */
+#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT)
 
 #define SAMPLED_BLOCKS 8u /* Number of blocks sampled to find one with free space. */
 
@@ -55,8 +59,10 @@ static int compare_ids(const void *a, const void *b)
     return item < other ? -1 : item > other;
 }
 
-/** Returns true if the entry is a piece of an unreferenced long value, or a record of a removed job that is no longer needed. */
-static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at, const struct entry_header *entry, uint64_t now_ms)
+/** Returns true if the entry is a piece of an unreferenced long value, or a record of a removed job that is no longer
+ *  needed. */
+static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at,
+                       const struct entry_header *entry, uint64_t now_ms)
 {
     struct dict_piece piece;
     struct job_record_header record;
@@ -68,13 +74,14 @@ static bool is_garbage(const struct dict_full_block *full, const uint8_t *block,
     if (entry->value_bytes < sizeof record)
         return false;
     memcpy(&record, entry_key(block, at) + sizeof piece, sizeof record);
-    return record.until_ms <= now_ms && bsearch(&record.job, full->released_ids, full->released_count, sizeof record.job, compare_ids);
+    return record.until_ms <= now_ms &&
+           bsearch(&record.job, full->released_ids, full->released_count, sizeof record.job, compare_ids);
 }
 
-/** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is damaged. Of each hash, it sets only
- *  the bits that select the chain, since only a split needs more. */
-static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full, const uint8_t *block,
-                         struct dict_entry_summary *listed, uint64_t now_ms)
+/** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is
+ *  damaged. Of each hash, it sets only the bits that select the chain, since only a split needs more. */
+static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full,
+                         const uint8_t *block, struct dict_entry_summary *listed, uint64_t now_ms)
 {
     const struct dict_read_bitmap *reads = block == full->from_block ? full->reads : NULL;
     *list = (struct entry_list){.block = block, .listed = listed};
@@ -88,14 +95,15 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))
                 return false;
-            if ((list->was_cleared && !entry_is_piece(&entry)) || entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry) ||
-                is_garbage(full, block, at, &entry, now_ms)) {
+            if ((list->was_cleared && !entry_is_piece(&entry)) || entry_has_expired(&entry, now_ms) ||
+                entry_is_foreign(dict, block, at, &entry) || is_garbage(full, block, at, &entry, now_ms)) {
                 record_removal(list, entry.version);
                 continue;
             }
             uint32_t units = entry_units((uint32_t)entry.key_bytes + entry.value_bytes);
             bool was_read = reads && dict_reads_is_marked(reads, at * UNIT);
-            list->listed[list->count++] = (struct dict_entry_summary){chain, entry.version, (uint16_t)at, (uint16_t)units, was_read};
+            list->listed[list->count++] =
+                (struct dict_entry_summary){chain, entry.version, (uint16_t)at, (uint16_t)units, was_read};
             list->units += units;
         }
     }
@@ -117,9 +125,10 @@ static uint32_t add_planned(struct entry_list *list, const struct dict_full_bloc
     return units;
 }
 
-/** Appends the list's entries [begin, end) to a block. If `reads` is not NULL, their read marks are carried over to it. */
-static void copy_entries(uint8_t *block, struct block_header *header, const struct entry_list *from, uint32_t begin, uint32_t end,
-                         struct dict_read_bitmap *reads)
+/** Appends the list's entries [begin, end) to a block. If `reads` is not NULL, their read marks are carried over to
+ *  it. */
+static void copy_entries(uint8_t *block, struct block_header *header, const struct entry_list *from, uint32_t begin,
+                         uint32_t end, struct dict_read_bitmap *reads)
 {
     for (uint32_t i = begin; i < end; i++) {
         const struct dict_entry_summary *item = &from->listed[i];
@@ -140,12 +149,15 @@ static void copy_entries(uint8_t *block, struct block_header *header, const stru
     }
 }
 
-/** Rewrites a block with the first `own_count` entries of `own`, followed by the entries of `more` from index `begin`. `reads` receives the read marks
- *  of the entries from `own`. Returns the block's length in bytes. */
-static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count, const struct entry_list *more, uint32_t begin,
-                            struct dict_read_bitmap *reads)
+/** Rewrites a block with the first `own_count` entries of `own`, followed by the entries of `more` from index `begin`.
+ *  `reads` receives the read marks of the entries from `own`. Returns the block's length in bytes. */
+static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count,
+                            const struct entry_list *more, uint32_t begin, struct dict_read_bitmap *reads)
 {
-    struct block_header header = {.removed = own->head.removed, .end = UNITS_BEGIN, .evicted = own->head.evicted, .generation = own->head.generation};
+    struct block_header header = {.removed = own->head.removed,
+                                  .end = UNITS_BEGIN,
+                                  .evicted = own->head.evicted,
+                                  .generation = own->head.generation};
     memset(block, 0, DICT_BLOCK_BYTES);
     copy_entries(block, &header, own, 0, own_count, reads);
     if (more) {
@@ -163,8 +175,10 @@ static inline uint64_t sort_key(const struct dict_entry_summary *item, enum sort
     return order == BY_VERSION ? item->version : item->hash >> 32;
 }
 
-/** Sorts a list, keeping the order of equal entries. This is a radix sort, because qsort() would take most of the time of freeing space. */
-static ALWAYS_INLINE void sort_entries(struct entry_list *list, enum sort_order order, uint8_t scratch[DICT_BLOCK_BYTES])
+/** Sorts a list, keeping the order of equal entries. This is a radix sort, because qsort() would take most of the time
+ *  of freeing space. */
+static ALWAYS_INLINE void sort_entries(struct entry_list *list, enum sort_order order,
+                                       uint8_t scratch[DICT_BLOCK_BYTES])
 {
     uint64_t min = UINT64_MAX, max = 0;
     for (uint32_t i = 0; i < list->count; i++) {
@@ -183,12 +197,14 @@ static ALWAYS_INLINE void sort_entries(struct entry_list *list, enum sort_order 
         }
         for (uint32_t i = 0; i < list->count; i++) {
             const struct dict_entry_summary *item = &list->listed[i];
-            memcpy(scratch + next[(uint8_t)((sort_key(item, order) - min) >> shift)]++ * sizeof *item, item, sizeof *item);
+            memcpy(scratch + next[(uint8_t)((sort_key(item, order) - min) >> shift)]++ * sizeof *item, item,
+                   sizeof *item);
         }
         memcpy(list->listed, scratch, list->count * sizeof *list->listed);
     }
 }
-_Static_assert((DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX) * sizeof(struct dict_entry_summary) <= DICT_BLOCK_BYTES, "a list fits into the scratch space");
+_Static_assert((DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX) * sizeof(struct dict_entry_summary) <= DICT_BLOCK_BYTES,
+               "a list fits into the scratch space");
 
 /** Returns true if the entry is a piece of a value that is still being stored. */
 static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *block, uint32_t at)
@@ -207,20 +223,24 @@ static void evict(struct entry_list *list, struct dict_entry_summary *item, stru
     list->units -= item->units;
     record_removal(list, item->version);
     if (entry_is_piece(&entry))
-        memcpy(&compaction->referenced[compaction->referenced_count++], entry_key(list->block, item->at), sizeof *compaction->referenced);
+        memcpy(&compaction->referenced[compaction->referenced_count++], entry_key(list->block, item->at),
+               sizeof *compaction->referenced);
     else
         list->head.evicted++;
     item->at = 0;
 }
 
-/** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the oldest entry to the newest, and evicts
- *  those not read since its last pass. Returns the version of the last entry visited, where the next call resumes. */
-static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t swept, uint32_t units,
-                                 struct dict_compaction *compaction)
+/** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the
+ *  oldest entry to the newest, and evicts those not read since its last pass. Returns the version of the last entry
+ *  visited, where the next call resumes. */
+static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t swept,
+                                 uint32_t units, struct dict_compaction *compaction)
 {
     sort_entries(list, BY_VERSION, compaction->from);
-    uint32_t hand = 0, visits = 2 * list->count; /* After two passes of the hand, only pieces that cannot be evicted remain. */
-    while (hand < list->count && list->listed[hand].version < swept) /* The entries of a batch can have the same version. */
+    /* After two passes of the hand, only pieces that cannot be evicted remain. */
+    uint32_t hand = 0, visits = 2 * list->count;
+    /* The entries of a batch can have the same version. */
+    while (hand < list->count && list->listed[hand].version < swept)
         hand++;
     while (list->units > units && visits-- > 0) {
         struct dict_entry_summary *item = &list->listed[hand++ % list->count];
@@ -234,12 +254,15 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
     return swept;
 }
 
-/** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two. A slot is never split. */
-static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to, uint8_t scratch[DICT_BLOCK_BYTES])
+/** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two.
+ *  A slot is never split. */
+static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to,
+                             uint8_t scratch[DICT_BLOCK_BYTES])
 {
     uint32_t kept = from->count, moved = 0, target = from->units > to->units ? (from->units - to->units) / 2 : 0;
     for (struct dict_entry_summary *item = from->listed; item < from->listed + from->count; item++) {
-        uint64_t hash = item->at ? hash_entry_key(dict, from->block, item->at) : item->hash; /* Planned entries come with their hash. */
+        /* Planned entries come with their hash. */
+        uint64_t hash = item->at ? hash_entry_key(dict, from->block, item->at) : item->hash;
         item->hash = (uint64_t)dict_slot(dict, hash) << 32 | (uint32_t)hash;
     }
     sort_entries(from, BY_SLOT, scratch);
@@ -248,7 +271,8 @@ static uint32_t choose_split(const struct dict *dict, struct entry_list *from, c
         uint32_t begin = kept, units = moved;
         while (begin > 0 && from->listed[begin - 1].hash >> 32 == slot)
             units += from->listed[--begin].units;
-        if (begin == 0 || to->units + units > UNITS_ALL || (from->listed[from->count - 1].hash >> 32) - slot >= DICT_MOVED_SLOTS_MAX)
+        if (begin == 0 || to->units + units > UNITS_ALL ||
+            (from->listed[from->count - 1].hash >> 32) - slot >= DICT_MOVED_SLOTS_MAX)
             break;
         kept = begin;
         moved = units;
@@ -257,7 +281,8 @@ static uint32_t choose_split(const struct dict *dict, struct entry_list *from, c
 }
 
 /** Updates the slot table: points the moved slots, and the empty ones between them, to their new block. */
-static void write_table(const struct dict *dict, const struct dict_full_block *full, uint32_t first, uint32_t last, struct dict_compaction *compaction)
+static void write_table(const struct dict *dict, const struct dict_full_block *full, uint32_t first, uint32_t last,
+                        struct dict_compaction *compaction)
 {
     compaction->slot = first;
     compaction->words = last - first + 1;
@@ -267,7 +292,8 @@ static void write_table(const struct dict *dict, const struct dict_full_block *f
     }
 }
 
-uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_header_reader *read_header, void *arg)
+uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64_t seed,
+                                  dict_header_reader *read_header, void *arg)
 {
     uint32_t best = DICT_NO_BLOCK, minimum = UNITS_ALL * UNIT;
     if (dict->used < dict->blocks)
@@ -278,7 +304,8 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
         uint8_t header[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
-        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(dict, header, &counts) || counts.used_bytes >= minimum)
+        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(dict, header, &counts) ||
+            counts.used_bytes >= minimum)
             continue;
         best = block;
         minimum = counts.used_bytes;
@@ -286,7 +313,8 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
     return best;
 }
 
-enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *compaction)
+enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms,
+                                 struct dict_compaction *compaction)
 {
     struct entry_list from, to;
     uint32_t needed = entry_units(full->entry_bytes);
@@ -307,7 +335,8 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     if (dict->cache && needed > UNITS_FULL)
         return DICT_REFUSED;
     if (is_full && kept == from.count && dict->cache) {
-        uint32_t max_units = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL; /* Evicting one piece loses the whole value, so evict as little as possible. */
+        /* Evicting one piece loses the whole value, so evict as little as possible. */
+        uint32_t max_units = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL;
         if (from.units + needed > max_units)
             swept = evict_until_fits(&from, full, swept, max_units - needed, compaction);
         kept = from.count;
@@ -315,7 +344,8 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     if (kept == from.count && from.units + needed > UNITS_ALL)
         return DICT_REFUSED;
     if (kept < from.count) {
-        write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32), (uint32_t)(from.listed[from.count - 1].hash >> 32), compaction);
+        write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32),
+                    (uint32_t)(from.listed[from.count - 1].hash >> 32), compaction);
         compaction->to_bytes = write_block(compaction->to, &to, to.count, &from, kept, NULL);
     }
     compaction->reads = (struct dict_read_bitmap){.swept = swept};
@@ -323,11 +353,13 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     return DICT_DONE;
 }
 
-enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full, struct dict_compaction *compaction)
+enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full,
+                                           struct dict_compaction *compaction)
 {
     struct entry_list list;
     if (!list_entries(&list, dict, full, full->from_block, compaction->listed[0], 0))
         return DICT_DAMAGED;
-    compaction->from_bytes = list.count < list.head.entries ? write_block(compaction->from, &list, list.count, NULL, 0, NULL) : 0;
+    compaction->from_bytes =
+        list.count < list.head.entries ? write_block(compaction->from, &list, list.count, NULL, 0, NULL) : 0;
     return DICT_DONE;
 }

@@ -73,7 +73,8 @@ void dict_expect_length(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint6
 
 bool dict_table_is_too_small(const struct dict *dict, uint64_t bytes)
 {
-    return !dict->is_log && dict->slots < DICT_SLOTS_MAX && dict->slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_MIN;
+    return !dict->is_log && dict->slots < DICT_SLOTS_MAX &&
+           dict->slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_MIN;
 }
 
 struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
@@ -83,7 +84,8 @@ struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
         return layout;
     while (layout.slots < DICT_SLOTS_MAX && layout.slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_GROWN) {
         const struct dict doubled = with_slots(&layout, 2 * layout.slots, bytes);
-        if (doubled.blocks < dict->blocks && doubled.blocks / 2 < dict->used) /* The table must not take space that the entries need. */
+        /* The table must not take space that the entries need. */
+        if (doubled.blocks < dict->blocks && doubled.blocks / 2 < dict->used)
             break;
         layout = doubled;
         layout.doublings++;
@@ -93,7 +95,8 @@ struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
 
 void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layout)
 {
-    uint32_t needs = (le32_get(header + DICT_NEEDS_AT) & ~DICT_NEEDS_DOUBLINGS) | layout->doublings << DICT_DOUBLINGS_SHIFT;
+    uint32_t needs = (le32_get(header + DICT_NEEDS_AT) & ~DICT_NEEDS_DOUBLINGS) | layout->doublings
+                                                                                      << DICT_DOUBLINGS_SHIFT;
     memcpy(header + DICT_NEEDS_AT, &needs, sizeof needs);
     memcpy(header + DICT_SLOTS_AT, &layout->slots, sizeof layout->slots);
     le64_put(header + DICT_FIRST_AT, layout->first);

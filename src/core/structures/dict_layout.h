@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sizes the slot table of a structure that starts small or migrates, and builds the headers that a migration leaves in its regions. No I/O.
+/** Sizes the slot table of a structure that starts small or migrates, and builds the headers that a migration leaves in
+ *  its regions. No I/O.
  *
- *  A table is enlarged by doubling: slot s becomes the slots 2s and 2s + 1, which map to the same block. No entry has to move. */
+ *  A table is enlarged by doubling: slot s becomes the slots 2s and 2s + 1, which map to the same block. No entry has
+ *  to move. */
 #ifndef CORE_STRUCTURES_DICT_LAYOUT_H
 #define CORE_STRUCTURES_DICT_LAYOUT_H
 
@@ -10,27 +12,33 @@
 /** Space for blocks in a dictionary or queue that starts small. */
 #define DICT_SMALL_BLOCK_BYTES (UINT64_C(1) << 20)
 
-#define DICT_GROWTH_FACTOR 4u /* A structure that gets its default length at once is aligned so that it can grow in place by this factor. */
+/* A structure that gets its default length at once is aligned so that it can grow in place by this factor. */
+#define DICT_GROWTH_FACTOR 4u
 
 /** Returns the default length of a structure on a node with this much free memory. */
 uint64_t dict_default_length(uint64_t free_bytes);
 
-/** Returns an upper bound on the length that a part could reach in place if it had got its default length instead of starting small. Up to this length, it
- *  may migrate to nodes that have data outside regions. Returns 0 for caches and logs, which never start small. */
+/** Returns an upper bound on the length that a part could reach in place if it had got its default length instead of
+ *  starting small. Up to this length, it may migrate to nodes that have data outside regions. Returns 0 for caches and
+ *  logs, which never start small. */
 uint64_t dict_default_reach(const struct dict *dict, uint64_t segment_bytes);
 
-/** Returns the length of a new dictionary or queue that starts small, with the slot table of a region of `expected_bytes`. All clients use this formula. */
+/** Returns the length of a new dictionary or queue that starts small, with the slot table of a region of
+ *  `expected_bytes`. All clients use this formula. */
 uint64_t dict_small_length(uint64_t expected_bytes, bool is_queue);
 
-/** Gives the header of a new dictionary or queue the slot table of a region of `expected_bytes`, or the largest that leaves DICT_SMALL_BLOCK_BYTES. The
- *  region has `bytes` bytes and starts at a multiple of DICT_BLOCK_BYTES. Never shrinks the table. */
+/** Gives the header of a new dictionary or queue the slot table of a region of `expected_bytes`, or the largest that
+ *  leaves DICT_SMALL_BLOCK_BYTES. The region has `bytes` bytes and starts at a multiple of DICT_BLOCK_BYTES. Never
+ *  shrinks the table. */
 void dict_expect_length(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t expected_bytes);
 
-/** Returns true if the slots are too few to spread entries over a region of `bytes` bytes. A slot's entries must fit into one block. */
+/** Returns true if the slots are too few to spread entries over a region of `bytes` bytes. A slot's entries must fit
+ *  into one block. */
 bool dict_table_is_too_small(const struct dict *dict, uint64_t bytes);
 
-/** Returns the layout of a copy in a region of `bytes` bytes that starts at a multiple of DICT_BLOCK_BYTES. It differs from `dict` in `first` and `blocks`,
- *  and in `slots` and `doublings` if the table was too small. The copy fits if used <= blocks. */
+/** Returns the layout of a copy in a region of `bytes` bytes that starts at a multiple of DICT_BLOCK_BYTES. It differs
+ *  from `dict` in `first` and `blocks`, and in `slots` and `doublings` if the table was too small. The copy fits if
+ *  used <= blocks. */
 struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes);
 
 /** Stores the result of dict_layout_of_copy() in the structure's header. */

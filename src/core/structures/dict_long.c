@@ -4,8 +4,11 @@
 #include "core/structures/dict_block.h"
 
 _Static_assert(sizeof(struct dict_piece) == 24 && sizeof(struct dict_long_ref) == 16, "format");
-_Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_PIECE_BYTES) % UNIT == 0, "no room is lost behind a piece");
-_Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
+_Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_PIECE_BYTES) % UNIT == 0,
+               "no room is lost behind a piece");
+_Static_assert((UNITS_END - UNITS_BEGIN) /
+                       ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) ==
+                   DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
 
 bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES])

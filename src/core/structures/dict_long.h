@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long values of dictionaries and queues are split into pieces. Each piece is a separate entry, in any block. The key's entry holds a struct dict_long_ref
- *  instead of the value.
+/** Long values of dictionaries and queues are split into pieces. Each piece is a separate entry, in any block. The
+ *  key's entry holds a struct dict_long_ref instead of the value.
  *
- *  All pieces are stored before an entry refers to the value, and they never change. They may be removed only when no entry refers to the value. Ids are
- *  never reused, so an unreferenced value stays unreferenced. */
+ *  All pieces are stored before an entry refers to the value, and they never change. They may be removed only when no
+ *  entry refers to the value. Ids are never reused, so an unreferenced value stays unreferenced. */
 #ifndef CORE_STRUCTURES_DICT_LONG_H
 #define CORE_STRUCTURES_DICT_LONG_H
 
@@ -25,7 +25,8 @@ static inline uint32_t dict_piece_bytes(uint32_t bytes, uint32_t number)
 }
 
 /** Like dict_get(), for a piece. `hash` comes from dict_piece_hash(). */
-MUST_CHECK enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value);
+MUST_CHECK enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece,
+                                           struct dict_value *value);
 
 /** Returns true if the block with this header has pieces. */
 bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES]);
@@ -34,11 +35,13 @@ bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES]);
 typedef void dict_piece_visitor(void *arg, const struct dict_piece *piece);
 MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *visit, void *arg);
 
-/** Finds the entry that refers to this piece's value, and sets *expiry_ms to its expiry time. `block` must be the block for the hash piece->owner. Returns
- *  DICT_REFUSED if there is no such entry. */
-MUST_CHECK enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms);
+/** Finds the entry that refers to this piece's value, and sets *expiry_ms to its expiry time. `block` must be the block
+ *  for the hash piece->owner. Returns DICT_REFUSED if there is no such entry. */
+MUST_CHECK enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block,
+                                            const struct dict_piece *piece, uint64_t *expiry_ms);
 
 /** Removes the entry that refers to this piece's value. Unless it has expired, this counts as an eviction. */
-MUST_CHECK enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change);
+MUST_CHECK enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms,
+                                            struct dict_change *change);
 
 #endif

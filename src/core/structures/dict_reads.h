@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Tracks which entries of a cache are read. Any thread may call these functions at any time; concurrent updates may be lost. */
+/** Tracks which entries of a cache are read. Any thread may call these functions at any time; concurrent updates may be
+ *  lost. */
 #ifndef CORE_STRUCTURES_DICT_READS_H
 #define CORE_STRUCTURES_DICT_READS_H
 
@@ -22,7 +23,8 @@ static inline void dict_reads_prefetch(const struct dict_read_bitmap *reads, uin
 static inline void dict_reads_set(struct dict_read_bitmap *reads, uint32_t at)
 {
     uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
-    if (!dict_reads_is_marked(reads, at)) /* Usually the bit is set already, and skipping the write keeps the cache line shared. */
+    /* Usually the bit is set already, and skipping the write keeps the cache line shared. */
+    if (!dict_reads_is_marked(reads, at))
         atomic_fetch_or_explicit(&reads->bits[bit / 64 - 1], UINT64_C(1) << bit % 64, memory_order_relaxed);
 }
 

@@ -10,9 +10,11 @@
 #define TIME_SHIFT 19u
 #define NUMBER_MAX (UINT64_MAX >> 1) /* Entry numbers above this indicate a damaged block. */
 _Static_assert(EVENTS_VALUE_BYTES_MAX < 1u << TYPE_SHIFT && DICT_JSON < 1u << (TIME_SHIFT - TYPE_SHIFT), "format");
-_Static_assert(sizeof(struct events_block_header) + HEAD_BYTES + EVENTS_VALUE_BYTES_MAX <= DICT_BLOCK_BYTES, "each entry fits into a block");
+_Static_assert(sizeof(struct events_block_header) + HEAD_BYTES + EVENTS_VALUE_BYTES_MAX <= DICT_BLOCK_BYTES,
+               "each entry fits into a block");
 
-/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may change. */
+/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may
+ *  change. */
 static void load_once(void *to, const uint8_t *from, size_t bytes)
 {
     memcpy(to, from, bytes);
@@ -24,13 +26,14 @@ bool events_parse_header(const uint8_t header[DICT_BLOCK_HEADER_BYTES], struct e
     load_once(block, header, sizeof *block);
     if (block->first == 0 && block->entries == 0 && block->end == 0)
         *block = (struct events_block_header){.first = 1, .end = sizeof *block, .is_closed = block->is_closed};
-    return block->first >= 1 && block->first <= NUMBER_MAX && block->end >= sizeof *block && block->end <= DICT_BLOCK_BYTES &&
-           block->entries <= (block->end - sizeof *block) / HEAD_BYTES;
+    return block->first >= 1 && block->first <= NUMBER_MAX && block->end >= sizeof *block &&
+           block->end <= DICT_BLOCK_BYTES && block->entries <= (block->end - sizeof *block) / HEAD_BYTES;
 }
 
 /* ---- appending ---- */
 
-enum dict_status events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change)
+enum dict_status events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms,
+                               struct events_change *change)
 {
     struct events_block_header *header = &change->block;
     if (!events_parse_header(block, header))
@@ -57,7 +60,8 @@ struct events_ring events_next_block(const struct dict *dict)
     return next < dict->blocks ? (struct events_ring){next, next + 1} : (struct events_ring){0, dict->used};
 }
 
-enum dict_status events_advance(const uint8_t *full, struct events_block_header *closed, struct events_block_header *opened)
+enum dict_status events_advance(const uint8_t *full, struct events_block_header *closed,
+                                struct events_block_header *opened)
 {
     if (!events_parse_header(full, closed))
         return DICT_DAMAGED;
@@ -80,7 +84,8 @@ _Static_assert(sizeof(struct events_block_header) + HEAD_BYTES == EVENTS_TIME_BY
 
 uint32_t events_find_block(const struct dict *dict, uint64_t number, dict_header_reader *read_header, void *arg)
 {
-    uint32_t low = 0, high = dict->used; /* Binary search by age, where 0 is the oldest block. Blocks from `high` on start after `number`. */
+    /* Binary search by age, where 0 is the oldest block. Blocks from `high` on start after `number`. */
+    uint32_t low = 0, high = dict->used;
     while (high - low > 1) {
         uint32_t middle = low + (high - low) / 2;
         uint8_t header[DICT_BLOCK_HEADER_BYTES];
@@ -138,6 +143,7 @@ const uint8_t *events_parse_entry(const uint8_t *at, const uint8_t *end, struct 
     uint32_t bytes = (uint32_t)(entry & ((1u << TYPE_SHIFT) - 1));
     *event = (struct event){entry >> TIME_SHIFT, {(enum dict_type)type, bytes, at + HEAD_BYTES}};
     bool is_number = type == DICT_INTEGER || type == DICT_REAL;
-    bool is_valid = type >= DICT_DATA && type <= DICT_JSON && bytes <= (size_t)(end - at) - HEAD_BYTES && (!is_number || bytes == DICT_NUMBER_BYTES);
+    bool is_valid = type >= DICT_DATA && type <= DICT_JSON && bytes <= (size_t)(end - at) - HEAD_BYTES &&
+                    (!is_number || bytes == DICT_NUMBER_BYTES);
     return is_valid ? at + HEAD_BYTES + bytes : NULL;
 }

@@ -12,7 +12,8 @@ static bool is_after(struct job_rank a, struct job_rank b)
 static uint32_t count_later_jobs(const struct job_index *index, struct job_rank job)
 {
     uint32_t low = 0, high = index->count;
-    if (high == 0 || !is_after(index->job[0], job)) /* Most jobs that are added or completed are after all listed ones. */
+    /* Most jobs that are added or completed are after all listed ones. */
+    if (high == 0 || !is_after(index->job[0], job))
         return 0;
     if (high > 1 && is_after(index->job[high - 2], job)) /* A take removes the next job. */
         low = high - 1;
@@ -30,7 +31,8 @@ void job_index_add(struct job_index *index, struct job_rank job, uint32_t limit)
 {
     uint32_t later = count_later_jobs(index, job);
     bool is_full = index->count >= limit;
-    if (later == 0 && (is_full || !index->is_complete)) { /* Unlisted jobs may come first, so this one cannot be listed either. */
+    /* Unlisted jobs may come first, so this one cannot be listed either. */
+    if (later == 0 && (is_full || !index->is_complete)) {
         index->is_complete = false;
     } else if (is_full) {
         memmove(index->job, index->job + 1, (later - 1) * sizeof job);

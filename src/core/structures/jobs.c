@@ -17,7 +17,8 @@ struct job_header {
     uint16_t flags;
 };
 _Static_assert(sizeof(struct job_header) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
-_Static_assert(sizeof(struct jobs_header) == 16 && JOBS_HEADER_AT + sizeof(struct jobs_header) <= DICT_TABLE_AT, "format");
+_Static_assert(sizeof(struct jobs_header) == 16 && JOBS_HEADER_AT + sizeof(struct jobs_header) <= DICT_TABLE_AT,
+               "format");
 
 /** The contiguous bytes that change when a job is taken, extended or returned. */
 struct job_prefix {
@@ -25,7 +26,8 @@ struct job_prefix {
     uint8_t key[JOBS_KEY_BYTES];
     struct job_header head;
 };
-_Static_assert(sizeof(struct job_prefix) == sizeof(struct entry_header) + JOBS_KEY_BYTES + sizeof(struct job_header), "format");
+_Static_assert(sizeof(struct job_prefix) == sizeof(struct entry_header) + JOBS_KEY_BYTES + sizeof(struct job_header),
+               "format");
 
 void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
 {
@@ -36,16 +38,22 @@ void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
 static ALWAYS_INLINE bool parse_entry(const struct dict_entry *entry, struct job *job)
 {
     struct job_header header;
-    if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof header)
+    if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA ||
+        entry->value.bytes < sizeof header)
         return false;
     memcpy(&header, entry->value.data, sizeof header);
-    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = header.attempts, .phase = header.phase,
-                        .flags = header.flags, .due_us = header.due_us};
-    job->value = (struct dict_value){(enum dict_type)(header.type | (entry->value.type & DICT_LONG)), entry->value.bytes - (uint32_t)sizeof header,
-                                     entry->value.data + sizeof header};
+    *job = (struct job){.number = le64_get(entry->key),
+                        .token = entry->version,
+                        .attempts = header.attempts,
+                        .phase = header.phase,
+                        .flags = header.flags,
+                        .due_us = header.due_us};
+    job->value = (struct dict_value){(enum dict_type)(header.type | (entry->value.type & DICT_LONG)),
+                                     entry->value.bytes - (uint32_t)sizeof header, entry->value.data + sizeof header};
     bool is_number = header.type == DICT_INTEGER || header.type == DICT_REAL;
-    return header.phase >= JOB_WAITING && header.phase <= JOB_FAILED && header.type >= DICT_DATA && header.type <= DICT_JSON &&
-           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_value_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
+    return header.phase >= JOB_WAITING && header.phase <= JOB_FAILED && header.type >= DICT_DATA &&
+           header.type <= DICT_JSON && (!is_number || job->value.bytes == DICT_NUMBER_BYTES) &&
+           (!dict_value_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
 }
 
 bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
@@ -53,7 +61,8 @@ bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
     return parse_entry(entry, job);
 }
 
-static inline enum dict_status get_job(const uint8_t *block, uint64_t hash, const uint8_t key[JOBS_KEY_BYTES], struct job *job)
+static inline enum dict_status get_job(const uint8_t *block, uint64_t hash, const uint8_t key[JOBS_KEY_BYTES],
+                                       struct job *job)
 {
     struct dict_entry entry;
     enum dict_status status = dict_get(block, 0, hash, key, JOBS_KEY_BYTES, 0, &entry);
@@ -83,8 +92,8 @@ uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
     return job->due_us > min_us ? job->due_us : min_us;
 }
 
-/** Marks the job as failed at the end of its lease. Its token changes predictably, so that a client that saw the failed job in a scan can retry it, whether or
- *  not the failure has been stored since. */
+/** Marks the job as failed at the end of its lease. Its token changes predictably, so that a client that saw the failed
+ *  job in a scan can retry it, whether or not the failure has been stored since. */
 static void mark_failed(struct job *job)
 {
     job->phase = JOB_FAILED;
@@ -127,10 +136,12 @@ static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *
         context->counts->delayed++;
 }
 
-bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts)
+bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us,
+                      struct job_counts *counts)
 {
     struct count_context context = {.dict = dict, .now_us = now_us, .started_us = started_us, .counts = counts};
-    return dict_for_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* The time is 0 because jobs never expire. */
+    /* The time is 0 because jobs never expire. */
+    return dict_for_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged;
 }
 
 struct due_context {
@@ -165,14 +176,15 @@ bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint6
 /* ---- the next job of a block ---- */
 
 struct next_job {
-    struct job job;    /* Its number is 0 if the block has no job. */
+    struct job job; /* Its number is 0 if the block has no job. */
     uint64_t due_us;
     uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
 };
 
 static struct job_rank rank_job(const struct job *job, uint64_t started_us)
 {
-    return job->phase == JOB_FAILED ? (struct job_rank){0} : (struct job_rank){jobs_due_us(job, started_us), job->number};
+    return job->phase == JOB_FAILED ? (struct job_rank){0}
+                                    : (struct job_rank){jobs_due_us(job, started_us), job->number};
 }
 
 /** Adds all jobs of the block to an empty index. Returns false if the block is damaged. */
@@ -184,15 +196,18 @@ static bool index_jobs(const struct jobs_step_input *view, struct job_index *ind
     uint32_t left = header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
-        while (chain + CHAINS_PER_WORD < CHAINS && le64_get(view->block + chain_offset(chain)) == 0) /* Most chains of a short queue are empty. */
+        /* Most chains of a short queue are empty. */
+        while (chain + CHAINS_PER_WORD < CHAINS && le64_get(view->block + chain_offset(chain)) == 0)
             chain += CHAINS_PER_WORD;
         for (uint32_t at = load_link(view->block, chain_offset(chain)); at != 0; at = entry.next) {
             struct job job;
             if (left-- == 0 || !entry_header_load(view->block, &header, at, &entry))
                 return false;
             const uint8_t *key = entry_key(view->block, at);
-            const struct dict_entry stored = {.key = key, .key_bytes = entry.key_bytes, .version = entry.version,
-                                             .value = {entry_type(&entry), entry.value_bytes, key + entry.key_bytes}};
+            const struct dict_entry stored = {.key = key,
+                                              .key_bytes = entry.key_bytes,
+                                              .version = entry.version,
+                                              .value = {entry_type(&entry), entry.value_bytes, key + entry.key_bytes}};
             if (entry_is_piece(&entry))
                 continue;
             if (!parse_entry(&stored, &job) || job.number == 0)
@@ -224,8 +239,9 @@ static bool load_next_job(const struct jobs_step_input *view, const struct job_i
 {
     const struct job_rank first = job_index_get(index, 0);
     *next = (struct next_job){.due_us = first.due_us, .after_us = job_index_get(index, 1).due_us};
-    return first.number == 0 || (jobs_get(view->dict, view->block, first.number, &next->job) == DICT_DONE && next->job.phase != JOB_FAILED &&
-                                 jobs_due_us(&next->job, view->started_us) == first.due_us);
+    return first.number == 0 ||
+           (jobs_get(view->dict, view->block, first.number, &next->job) == DICT_DONE && next->job.phase != JOB_FAILED &&
+            jobs_due_us(&next->job, view->started_us) == first.due_us);
 }
 
 /** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
@@ -243,13 +259,15 @@ static bool find_next_job(const struct jobs_step_input *view, struct next_job *n
 /** Returns true if the job can be taken now, and no other block has an earlier job. */
 static bool is_due(const struct jobs_step_input *view, const struct next_job *next)
 {
-    return next->job.number != 0 && next->due_us <= view->due_us && next->due_us <= jobs_now_us(&view->head, view->now_us);
+    return next->job.number != 0 && next->due_us <= view->due_us &&
+           next->due_us <= jobs_now_us(&view->head, view->now_us);
 }
 
 /* ---- changes ---- */
 
 /** Rewrites a job's metadata in place. If new_token is set, the job gets a new token. */
-static void update_job(const struct jobs_step_input *view, const struct job *job, bool new_token, struct jobs_change *change)
+static void update_job(const struct jobs_step_input *view, const struct job *job, bool new_token,
+                       struct jobs_change *change)
 {
     struct job_prefix front;
     struct dict_change *block = &change->block;
@@ -267,8 +285,10 @@ static void update_job(const struct jobs_step_input *view, const struct job *job
     change->added = rank_job(&change->job, view->started_us);
 }
 
-/** Adds the writes that store the job's details, or remove them if `details` is NULL, to a change of the job. Leaves the change as it is if that fails. */
-static __attribute__((noinline)) enum dict_status change_details(const struct jobs_step_input *view, uint64_t number, const struct job_details *details,
+/** Adds the writes that store the job's details, or remove them if `details` is NULL, to a change of the job. Leaves
+ *  the change as it is if that fails. */
+static __attribute__((noinline)) enum dict_status change_details(const struct jobs_step_input *view, uint64_t number,
+                                                                 const struct job_details *details,
                                                                  struct jobs_change *change)
 {
     struct dict_change *block = &change->block, second;
@@ -276,7 +296,8 @@ static __attribute__((noinline)) enum dict_status change_details(const struct jo
     for (uint32_t i = 0; status == DICT_DONE && i < second.store_count; i++) {
         struct dict_block_write write = second.store[i];
         if (write.at != 0) {
-            write.data = memcpy(write.data == &second.link ? (void *)&change->details_link : change->value, write.data, write.bytes);
+            write.data = memcpy(write.data == &second.link ? (void *)&change->details_link : change->value, write.data,
+                                write.bytes);
             change->details[change->details_count++] = write;
             continue;
         }
@@ -285,7 +306,8 @@ static __attribute__((noinline)) enum dict_status change_details(const struct jo
     }
     return status;
 }
-_Static_assert(JOB_RECORD_BYTES + JOB_UNIQUE_KEY_BYTES_MAX + JOB_ERROR_BYTES_MAX <= DICT_STORED_BYTES_MAX, "a record fits into jobs_change.value");
+_Static_assert(JOB_RECORD_BYTES + JOB_UNIQUE_KEY_BYTES_MAX + JOB_ERROR_BYTES_MAX <= DICT_STORED_BYTES_MAX,
+               "a record fits into jobs_change.value");
 
 static enum dict_status refuse_step(struct jobs_change *change, enum dict_refusal refusal)
 {
@@ -293,7 +315,8 @@ static enum dict_status refuse_step(struct jobs_change *change, enum dict_refusa
     return DICT_REFUSED;
 }
 
-/** Records that a job becomes available at due_us, and forces a write of the queue's header, which wakes waiting workers. */
+/** Records that a job becomes available at due_us, and forces a write of the queue's header, which wakes waiting
+ *  workers. */
 static void announce_job(const struct jobs_step_input *view, uint64_t due_us, struct jobs_change *change)
 {
     change->due_us = earlier_due_time(view->due_us, due_us);
@@ -305,25 +328,33 @@ static uint64_t hash_job(const struct jobs_step_input *view, const uint8_t key[J
     return view->hash ? view->hash : dict_hash(view->dict, key, JOBS_KEY_BYTES);
 }
 
-static enum dict_status eval_put(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_put(const struct jobs_step_input *view, const struct job_step *step,
+                                 struct jobs_change *change)
 {
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     uint8_t key[JOBS_KEY_BYTES];
-    struct job_header header = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type, .flags = step->details.key_bytes ? JOB_HAS_DETAILS : 0};
+    struct job_header header = {.phase = JOB_WAITING,
+                                .type = (uint8_t)step->value.type,
+                                .flags = step->details.key_bytes ? JOB_HAS_DETAILS : 0};
     struct dict_step_result result;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
         return DICT_NO_SPACE;
     now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
     header.due_us = now_us + step->after_ms * US_PER_MS;
     change->job.number = step->number ? step->number : view->head.last + 1;
-    change->head = (struct jobs_header){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
+    change->head =
+        (struct jobs_header){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
     jobs_encode_key(change->job.number, key);
     memcpy(change->value, &header, sizeof header);
     if (step->value.bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->value + sizeof header, step->value.data, step->value.bytes);
-    const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = hash_job(view, key), .if_absent = true,
-                                    .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof header + step->value.bytes,
-                                              change->value}};
+    const struct dict_step entry = {.kind = DICT_PUT,
+                                    .key = key,
+                                    .key_bytes = sizeof key,
+                                    .hash = hash_job(view, key),
+                                    .if_absent = true,
+                                    .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)),
+                                              (uint32_t)sizeof header + step->value.bytes, change->value}};
     enum dict_status status = dict_eval_step(view->block, 0, &entry, view->now_us, &change->block, &result);
     if (status == DICT_DONE && header.flags)
         status = change_details(view, change->job.number, &step->details, change);
@@ -332,7 +363,8 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
 
-static enum dict_status eval_take(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_take(const struct jobs_step_input *view, const struct job_step *step,
+                                  struct jobs_change *change)
 {
     struct next_job next;
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
@@ -350,7 +382,8 @@ static enum dict_status eval_take(const struct jobs_step_input *view, const stru
 }
 
 /** Adds the error text of a job that fails to the change, and sets the job's flags. */
-static enum dict_status store_error(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+static enum dict_status store_error(const struct jobs_step_input *view, const struct job_step *step, struct job *job,
+                                    struct jobs_change *change)
 {
     struct job_details details;
     if (!jobs_get_details(view->dict, view->block, job, &details))
@@ -369,7 +402,8 @@ static enum dict_status store_error(const struct jobs_step_input *view, const st
 }
 
 /** Requeues a job that a worker returns, or a failed job that an operator restarts. */
-static enum dict_status eval_retry(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+static enum dict_status eval_retry(const struct jobs_step_input *view, const struct job_step *step, struct job *job,
+                                   struct jobs_change *change)
 {
     if (job->phase == JOB_FAILED)
         job->attempts = 0;
@@ -388,18 +422,20 @@ static enum dict_status eval_retry(const struct jobs_step_input *view, const str
     return status;
 }
 
-static enum dict_status remove_job(const struct jobs_step_input *view, const struct job *job, const uint8_t key[JOBS_KEY_BYTES], uint64_t hash,
-                                   struct jobs_change *change)
+static enum dict_status remove_job(const struct jobs_step_input *view, const struct job *job,
+                                   const uint8_t key[JOBS_KEY_BYTES], uint64_t hash, struct jobs_change *change)
 {
     const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = JOBS_KEY_BYTES, .hash = hash};
     struct dict_step_result result;
     enum dict_status status = dict_eval_step(view->block, 0, &removal, view->now_us, &change->block, &result);
     change->released = result.released;
-    return status == DICT_DONE && job->flags & JOB_HAS_DETAILS ? change_details(view, job->number, NULL, change) : status;
+    return status == DICT_DONE && job->flags & JOB_HAS_DETAILS ? change_details(view, job->number, NULL, change)
+                                                               : status;
 }
 
 /** Evaluates KEEP, DONE, RETRY or CANCEL, which refer to an existing job. */
-static enum dict_status eval_step_on_job(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_step_on_job(const struct jobs_step_input *view, const struct job_step *step,
+                                         struct jobs_change *change)
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct job job;
@@ -410,9 +446,11 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? refuse_step(change, is_cancel ? DICT_ABSENT : DICT_JOB_LOST) : status;
     change->removed = rank_job(&job, view->started_us);
-    if (is_cancel && job.phase == JOB_TAKEN && jobs_due_us(&job, view->started_us) > jobs_now_us(&view->head, view->now_us))
+    if (is_cancel && job.phase == JOB_TAKEN &&
+        jobs_due_us(&job, view->started_us) > jobs_now_us(&view->head, view->now_us))
         return refuse_step(change, DICT_JOB_TAKEN);
-    if (job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
+    /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
+    if (job.token != step->token)
         jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
     if (!is_cancel && (job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN)))
         return refuse_step(change, DICT_JOB_LOST);
@@ -438,7 +476,8 @@ static void init_change(const struct jobs_step_input *view, struct jobs_change *
     change->released = (struct dict_long_ref){0};
 }
 
-enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
+enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step,
+                                struct jobs_change *change)
 {
     init_change(view, change);
     if (step->kind == JOB_PUT)

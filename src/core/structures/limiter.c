@@ -21,10 +21,10 @@ static uint64_t time_until_reset(const struct dict_value *state, uint64_t now_us
 
 /* ---- token bucket ---- */
 
-/** Token bucket, stored as the time at which it is full again. Each token taken postpones that time by period / limit. The call is allowed if the time
- *  stays at most one period ahead. */
-static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_step_result *result)
+/** Token bucket, stored as the time at which it is full again. Each token taken postpones that time by period / limit.
+ *  The call is allowed if the time stays at most one period ahead. */
+static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+                            struct limiter_state *after, struct dict_step_result *result)
 {
     uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_reset(before, now_us);
     uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
@@ -43,8 +43,10 @@ static void allow_by_bucket(const struct dict_step *step, const struct dict_valu
 
 struct sliding_window {
     uint64_t period_us;
-    uint64_t end_us; /* End of the window: now, or the newest record's time if later, since requests read the clock before they lock the block. */
-    uint64_t total;  /* Sum of the records' counts. */
+    /* End of the window: now, or the newest record's time if later, since requests read the clock before they lock the
+     * block. */
+    uint64_t end_us;
+    uint64_t total; /* Sum of the records' counts. */
     uint32_t length;
     struct window_record {
         uint64_t time_us;
@@ -61,18 +63,22 @@ static void add_record(struct sliding_window *window, uint64_t time_us, uint32_t
     window->total += count;
 }
 
-/** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so all used tokens become one record, which leaves
- *  the window when the bucket would be full. */
+/** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so all used tokens
+ *  become one record, which leaves the window when the bucket would be full. */
 static void load_bucket(struct sliding_window *window, const struct dict_value *state, uint32_t limit)
 {
     uint64_t ahead_us = time_until_reset(state, window->end_us);
     ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
     uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
     if (count > 0)
-        add_record(window, window->end_us - (window->period_us - ahead_us < window->end_us ? window->period_us - ahead_us : window->end_us), count);
+        add_record(window,
+                   window->end_us -
+                       (window->period_us - ahead_us < window->end_us ? window->period_us - ahead_us : window->end_us),
+                   count);
 }
 
-static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_value *state, uint64_t now_us)
+static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_value *state,
+                        uint64_t now_us)
 {
     window->period_us = step->period_ms * US_PER_MS;
     window->end_us = now_us;
@@ -88,8 +94,9 @@ static void load_window(struct sliding_window *window, const struct dict_step *s
         add_record(window, le64_get(at), le32_get(at + sizeof(uint64_t)));
 }
 
-/** Makes space in a full window by merging a record into the next one. The window is divided into fewer time slots than it has records, so two neighbors
- *  always share a slot. The merged count thus expires less than one slot late, and never early. */
+/** Makes space in a full window by merging a record into the next one. The window is divided into fewer time slots than
+ *  it has records, so two neighbors always share a slot. The merged count thus expires less than one slot late, and
+ *  never early. */
 static void merge_two_records(struct sliding_window *window)
 {
     uint64_t slot_us = window->period_us / (DICT_WINDOW_RECORDS_MAX - 1) + 1;
@@ -113,7 +120,8 @@ static void store_window(const struct sliding_window *window, struct limiter_sta
     state->bytes = (uint32_t)(at - state->data);
 }
 
-/** Returns the earliest time at which the sum of the counts in the window drops to `total` or less. The sum must currently be higher. */
+/** Returns the earliest time at which the sum of the counts in the window drops to `total` or less. The sum must
+ *  currently be higher. */
 static uint64_t time_when_total_drops_to(const struct sliding_window *window, uint64_t total)
 {
     const struct window_record *record = window->record;
@@ -122,8 +130,8 @@ static uint64_t time_when_total_drops_to(const struct sliding_window *window, ui
     return record->time_us + window->period_us + 1;
 }
 
-static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_step_result *result)
+static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+                            struct limiter_state *after, struct dict_step_result *result)
 {
     struct sliding_window window;
     load_window(&window, step, before, now_us);
@@ -139,16 +147,19 @@ static void allow_by_window(const struct dict_step *step, const struct dict_valu
     result->remaining = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
 }
 
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_step_result *result)
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+                   struct limiter_state *after, struct dict_step_result *result)
 {
     (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, result);
 }
 
-void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us, struct dict_step_result *result)
+void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us,
+               struct dict_step_result *result)
 {
     struct limiter_state after;
     *result = (struct dict_step_result){0};
     limiter_allow(step, state, now_us, &after, result);
     if (result->allowed) /* Rounding in the token bucket could exceed the limit. */
-        result->remaining = result->remaining < step->limit - step->count ? result->remaining + step->count : step->limit;
+        result->remaining =
+            result->remaining < step->limit - step->count ? result->remaining + step->count : step->limit;
 }

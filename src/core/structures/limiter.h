@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Rate limiters: the algorithms behind DICT_ALLOW (token bucket) and DICT_ALLOW_STRICT (sliding window). Private to structures/.
+/** Rate limiters: the algorithms behind DICT_ALLOW (token bucket) and DICT_ALLOW_STRICT (sliding window). Private to
+ *  structures/.
  *
- *  The state is the value of an entry of type DICT_LIMIT. Its first 8 bytes are the time at which the whole limit is available again. A sliding window
- *  continues with its records, oldest first: the time (8 bytes) and the count (4 bytes) of each call that was allowed in the last period. */
+ *  The state is the value of an entry of type DICT_LIMIT. Its first 8 bytes are the time at which the whole limit is
+ *  available again. A sliding window continues with its records, oldest first: the time (8 bytes) and the count (4
+ *  bytes) of each call that was allowed in the last period. */
 #ifndef CORE_STRUCTURES_LIMITER_H
 #define CORE_STRUCTURES_LIMITER_H
 
@@ -13,9 +15,10 @@ struct limiter_state {
     uint8_t data[DICT_NUMBER_BYTES + DICT_WINDOW_RECORDS_MAX * DICT_WINDOW_RECORD_BYTES];
 };
 
-/** Decides whether the step is allowed, and sets result->allowed, remaining and retry_ms. If it is allowed, *after is the state to store. `before` is
- *  the key's state, or NULL if it has none. Either algorithm accepts the state of the other one. */
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                   struct dict_step_result *result);
+/** Decides whether the step is allowed, and sets result->allowed, remaining and retry_ms. If it is allowed, *after is
+ *  the state to store. `before` is the key's state, or NULL if it has none. Either algorithm accepts the state of the
+ *  other one. */
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+                   struct limiter_state *after, struct dict_step_result *result);
 
 #endif

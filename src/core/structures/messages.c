@@ -32,9 +32,12 @@ void value_message_init(Mcomp__V1__Value *to, const struct dict_value *value)
         break;
     }
 }
-_Static_assert((int)MCOMP__V1__VALUE__VALUE_DATA == (int)DICT_DATA && (int)MCOMP__V1__VALUE__VALUE_TEXT == (int)DICT_TEXT &&
-                   (int)MCOMP__V1__VALUE__VALUE_INTEGER == (int)DICT_INTEGER && (int)MCOMP__V1__VALUE__VALUE_REAL == (int)DICT_REAL &&
-                   (int)MCOMP__V1__VALUE__VALUE_JSON == (int)DICT_JSON && (int)MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
+_Static_assert((int)MCOMP__V1__VALUE__VALUE_DATA == (int)DICT_DATA &&
+                   (int)MCOMP__V1__VALUE__VALUE_TEXT == (int)DICT_TEXT &&
+                   (int)MCOMP__V1__VALUE__VALUE_INTEGER == (int)DICT_INTEGER &&
+                   (int)MCOMP__V1__VALUE__VALUE_REAL == (int)DICT_REAL &&
+                   (int)MCOMP__V1__VALUE__VALUE_JSON == (int)DICT_JSON &&
+                   (int)MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
                "types have the same numbers in messages and in memory");
 
 void entry_value_message_init(Mcomp__V1__Value *to, const struct dict_value *value, int64_t wall_offset_us)
@@ -44,7 +47,8 @@ void entry_value_message_init(Mcomp__V1__Value *to, const struct dict_value *val
         to->limited_until += (uint64_t)wall_offset_us;
 }
 
-void entry_message_init(struct entry_message *message, const struct dict_entry *entry, uint64_t now_us, int64_t wall_offset_us)
+void entry_message_init(struct entry_message *message, const struct dict_entry *entry, uint64_t now_us,
+                        int64_t wall_offset_us)
 {
     message->entry = (Mcomp__V1__DictEntry)MCOMP__V1__DICT_ENTRY__INIT;
     entry_value_message_init(&message->value, &entry->value, wall_offset_us);
@@ -61,10 +65,13 @@ enum mcomp_status allow_message_parse(const Mcomp__V1__DictAllow *allow, struct 
     step->limit = allow->limit;
     step->period_ms = allow->period_ms;
     if (allow->count == 0 || allow->count > allow->limit)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "count %" PRIu32 " and limit %" PRIu32 ": at least 1, and at most the limit, can be allowed at once",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "count %" PRIu32 " and limit %" PRIu32
+                       ": at least 1, and at most the limit, can be allowed at once",
                        allow->count, allow->limit);
     if (allow->period_ms == 0 || allow->period_ms > DICT_EXPIRE_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms, DICT_EXPIRE_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms,
+                       DICT_EXPIRE_MS_MAX);
     return MCOMP_OK;
 }
 
@@ -90,19 +97,21 @@ void job_message_init(struct job_message *message, const struct job *job, uint64
         message->job.due_ms = (job->due_us - now_us + US_PER_MS - 1) / US_PER_MS;
 }
 
-void job_message_add_details(struct job_message *message, const struct job *job, const struct job_details *details, int64_t wall_offset_us)
+void job_message_add_details(struct job_message *message, const struct job *job, const struct job_details *details,
+                             int64_t wall_offset_us)
 {
     static const char lease_expired[] = "the lease expired: the worker died, hung or lost its connection";
     message->job.key = (ProtobufCBinaryData){details->key_bytes, (uint8_t *)details->key};
     if (job->phase != JOB_FAILED || job->due_us == 0)
         return;
     message->job.failed_at_ms = (job->due_us + (uint64_t)wall_offset_us) / US_PER_MS;
-    message->job.error = job->flags & JOB_LEASE_EXPIRED ? (ProtobufCBinaryData){sizeof lease_expired - 1, (uint8_t *)lease_expired}
-                                                        : (ProtobufCBinaryData){details->error_bytes, (uint8_t *)details->error};
+    message->job.error = job->flags & JOB_LEASE_EXPIRED
+                             ? (ProtobufCBinaryData){sizeof lease_expired - 1, (uint8_t *)lease_expired}
+                             : (ProtobufCBinaryData){details->error_bytes, (uint8_t *)details->error};
 }
 
-bool event_messages_init(struct event_message *messages, const uint8_t *at, const uint8_t *end, uint64_t first, uint32_t count,
-                         Mcomp__V1__LogReadResult *result)
+bool event_messages_init(struct event_message *messages, const uint8_t *at, const uint8_t *end, uint64_t first,
+                         uint32_t count, Mcomp__V1__LogReadResult *result)
 {
     for (struct event_message *message = messages; result->n_entries < count; message++) {
         struct event event;
@@ -119,10 +128,12 @@ bool event_messages_init(struct event_message *messages, const uint8_t *at, cons
     return true;
 }
 
-void part_message_init(struct part_message *message, const struct dict *dict, const struct structure_usage *usage, Mcomp__V1__OpenPartResult *result)
+void part_message_init(struct part_message *message, const struct dict *dict, const struct structure_usage *usage,
+                       Mcomp__V1__OpenPartResult *result)
 {
-    *message = (struct part_message){MCOMP__V1__DICT_STATE__INIT, MCOMP__V1__DICT_OPTIONS__INIT, MCOMP__V1__JOB_STATE__INIT, MCOMP__V1__JOB_OPTIONS__INIT,
-                                     MCOMP__V1__LOG_STATE__INIT};
+    *message =
+        (struct part_message){MCOMP__V1__DICT_STATE__INIT, MCOMP__V1__DICT_OPTIONS__INIT, MCOMP__V1__JOB_STATE__INIT,
+                              MCOMP__V1__JOB_OPTIONS__INIT, MCOMP__V1__LOG_STATE__INIT};
     result->id = dict->id;
     if (dict->is_log) {
         result->log = &message->log;

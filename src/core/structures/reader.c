@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/reader.h"
 
-enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block, const struct structure_count_time *time,
-                                            uint8_t buffer[DICT_BLOCK_BYTES], struct structure_usage *usage)
+enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block,
+                                            const struct structure_count_time *time, uint8_t buffer[DICT_BLOCK_BYTES],
+                                            struct structure_usage *usage)
 {
     struct dict_expired_counts expired = {0};
     struct dict_counts stored;
@@ -33,24 +34,28 @@ void structure_finish_count(const struct dict *dict, struct structure_usage *usa
     usage->used_bytes -= usage->expired_bytes < usage->used_bytes ? usage->expired_bytes : usage->used_bytes;
 }
 
-enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block_header *header)
+enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block,
+                                               struct events_block_header *header)
 {
     uint8_t buffer[DICT_BLOCK_HEADER_BYTES];
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), sizeof buffer, buffer);
     return !bytes ? STRUCTURE_UNREADABLE : events_parse_header(bytes, header) ? STRUCTURE_OK : STRUCTURE_DAMAGED;
 }
 
-enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block_header *newest,
-                                          struct structure_usage *usage)
+enum structure_status structure_count_log(struct structure_source source, const struct dict *dict,
+                                          const struct events_block_header *newest, struct structure_usage *usage)
 {
     uint8_t buffer[EVENTS_TIME_BYTES];
     struct events_block_header oldest;
-    const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, events_oldest_block(dict)), sizeof buffer, buffer);
+    const uint8_t *bytes =
+        source.read(source.self, dict_block_offset(dict, events_oldest_block(dict)), sizeof buffer, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
     if (!events_parse_header(bytes, &oldest))
         return STRUCTURE_DAMAGED;
-    *usage = (struct structure_usage){.first = oldest.first, .next = newest->first + newest->entries, .dropped = oldest.first - 1,
+    *usage = (struct structure_usage){.first = oldest.first,
+                                      .next = newest->first + newest->entries,
+                                      .dropped = oldest.first - 1,
                                       .room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};
     usage->entries = usage->next - usage->first;
     if (usage->entries > 0) {

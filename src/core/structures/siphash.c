@@ -31,8 +31,8 @@ static inline void absorb_word(uint64_t v[4], uint64_t word)
 
 uint64_t siphash_1_3(uint64_t key_low, uint64_t key_high, const void *data, size_t bytes)
 {
-    uint64_t v[4] = {key_low ^ UINT64_C(0x736f6d6570736575), key_high ^ UINT64_C(0x646f72616e646f6d), key_low ^ UINT64_C(0x6c7967656e657261),
-                     key_high ^ UINT64_C(0x7465646279746573)};
+    uint64_t v[4] = {key_low ^ UINT64_C(0x736f6d6570736575), key_high ^ UINT64_C(0x646f72616e646f6d),
+                     key_low ^ UINT64_C(0x6c7967656e657261), key_high ^ UINT64_C(0x7465646279746573)};
     const uint8_t *at = data, *words_end = at + bytes / 8 * 8;
     for (; at < words_end; at += 8)
         absorb_word(v, le64_get(at));

@@ -20,7 +20,8 @@ const char *via_text(uint16_t via, char text[VIA_TEXT_BYTES])
     return text;
 }
 
-/** Appends " KEY=user/ana" for "user ana" to a line of `used` bytes, unless the name is empty. Returns the new length. */
+/** Appends " KEY=user/ana" for "user ana" to a line of `used` bytes, unless the name is empty. Returns the new
+ *  length. */
 static int append_name(char text[OPLOG_LINE_BYTES], int used, const char *key, const char *name)
 {
     if (!name[0])
@@ -38,9 +39,11 @@ size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYT
     struct tm tm;
     char via[VIA_TEXT_BYTES];
     gmtime_r(&seconds, &tm);
-    int n = snprintf(text, OPLOG_LINE_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d.%06uZ client=%s op=%s addr=0x%" PRIx64 " len=%" PRIu64 " status=%s",
-                     tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec, (unsigned)(line->utc_ns % 1000000000u / 1000u),
-                     line->client, line->op, line->address, line->length, status_name(line->status));
+    int n = snprintf(text, OPLOG_LINE_BYTES,
+                     "%04d-%02d-%02dT%02d:%02d:%02d.%06uZ client=%s op=%s addr=0x%" PRIx64 " len=%" PRIu64 " status=%s",
+                     tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec,
+                     (unsigned)(line->utc_ns % 1000000000u / 1000u), line->client, line->op, line->address,
+                     line->length, status_name(line->status));
     if (line->file)
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);
     n = append_name(text, n, "region", line->region ? line->region : "");
@@ -64,7 +67,8 @@ enum mcomp_status oplog_line_append(const char *path, const struct oplog_line *l
     if (fd < 0)
         return err_path(err, errno, path, "cannot open operation log %s", path);
     errno = ENOSPC; /* reported for a short write */
-    bool ok = write(fd, text, bytes) == (ssize_t)bytes; /* a single write, so that lines from different processes do not interleave */
+    /* a single write, so that lines from different processes do not interleave */
+    bool ok = write(fd, text, bytes) == (ssize_t)bytes;
     int reason = errno;
     close(fd);
     return ok ? MCOMP_OK : err_sys(err, reason, "write %s", path);

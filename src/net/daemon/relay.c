@@ -65,7 +65,8 @@ static bool forward_data(struct relay_direction *direction, struct channel *from
     return true;
 }
 
-static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const struct relay_direction *from, const struct relay_direction *to)
+static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const struct relay_direction *from,
+                           const struct relay_direction *to)
 {
     int events = (from->at == from->end && !from->eof ? EV_READ : 0) | (to->at < to->end ? EV_WRITE : 0);
     ev_io_stop(relay->loop, watcher);
@@ -77,8 +78,8 @@ static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const st
 static void relay_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct relay *relay = watcher->data;
-    if (!forward_data(&relay->in, &relay->remote, &relay->local) || !forward_data(&relay->out, &relay->local, &relay->remote) ||
-        (relay->in.eof_sent && relay->out.eof_sent)) {
+    if (!forward_data(&relay->in, &relay->remote, &relay->local) ||
+        !forward_data(&relay->out, &relay->local, &relay->remote) || (relay->in.eof_sent && relay->out.eof_sent)) {
         close_relay(relay);
         return;
     }
@@ -95,7 +96,8 @@ static void linger_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events
     close_relay(watcher->data);
 }
 
-enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd, struct err *err)
+enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd,
+                             struct err *err)
 {
     int pair[2];
     struct relay *relay = calloc(1, sizeof *relay);

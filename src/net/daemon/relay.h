@@ -14,10 +14,11 @@ struct relays {
     struct relay *first;
 };
 
-/** Starts relaying a channel on this loop. The caller owns the returned *fd. The relay takes over the channel, and closes it once both
- *  directions have reached EOF.
+/** Starts relaying a channel on this loop. The caller owns the returned *fd. The relay takes over the channel, and
+ *  closes it once both directions have reached EOF.
  *  Errors: RESOURCE_EXHAUSTED, those of socketpair(2). On failure the caller keeps the channel. */
-MUST_CHECK enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd, struct err *err);
+MUST_CHECK enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd,
+                                        struct err *err);
 
 /** Closes all relays immediately. */
 void relays_close(struct relays *relays);

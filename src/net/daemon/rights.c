@@ -34,11 +34,12 @@ struct counted_rights {
 };
 
 static struct {
-    pthread_mutex_t lock;        /* guards the fields below */
-    const struct config *config; /* most recent valid configuration: `started`, or a reference to a struct reloaded_config */
+    pthread_mutex_t lock; /* guards the fields below */
+    /* most recent valid configuration: `started`, or a reference to a struct reloaded_config */
+    const struct config *config;
     const struct config *started; /* borrowed; the configuration at startup */
-    uint32_t hash;               /* config.hash of the last file read that differs from `started` only in reloadable settings */
-    struct stat file;            /* file status just before the last read */
+    uint32_t hash;    /* config.hash of the last file read that differs from `started` only in reloadable settings */
+    struct stat file; /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void rights_init(const struct config *config)
@@ -97,17 +98,24 @@ static const char *config_file_name(void)
     return slash ? slash + 1 : path;
 }
 
-/** Returns the user's section, after checking the certificate's serial number if the section specifies one. The caller holds the lock. */
+/** Returns the user's section, after checking the certificate's serial number if the section specifies one. The caller
+ *  holds the lock. */
 static const struct config_user *find_user(const struct identity *identity, struct err *err)
 {
     const struct config_user *user = config_user_find(rules.config, identity->name);
     if (!user) {
-        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  or the like to %s, and send "
-                "the servers SIGHUP", identity->name, identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app", config_file_name());
+        err_set(
+            err, MCOMP_UNAUTHENTICATED,
+            "user \"%s\" has no rights: add  user \"%s\" { names = \"%s:*\"  quota = \"1GiB\" }  or the like to %s, and send "
+            "the servers SIGHUP",
+            identity->name, identity->name, isalpha((unsigned char)identity->name[0]) ? identity->name : "app",
+            config_file_name());
         return NULL;
     }
     if (user->serial[0] && strcmp(user->serial, identity->serial) != 0) {
-        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" comes with the certificate %s, and %s:%" PRIu32 " lets in only %s: use that one, or correct serial",
+        err_set(err, MCOMP_UNAUTHENTICATED,
+                "user \"%s\" comes with the certificate %s, and %s:%" PRIu32
+                " lets in only %s: use that one, or correct serial",
                 identity->name, identity->serial, config_file_name(), user->line, user->serial);
         return NULL;
     }
@@ -123,7 +131,8 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
     rights->reads_all = reads_all;
     rights->writes_all = writes_all;
     rights->privileges = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
-                  (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
+                         (user->snapshots && reads_all ? MAY_FETCH : 0u) |
+                         (user->snapshots && writes_all ? MAY_RESTORE : 0u);
     return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
 }
 
@@ -139,7 +148,8 @@ static bool grant_role_rights(struct rights *rights)
     return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
 }
 
-static enum mcomp_status compute_rights(struct rights **out, const struct identity *identity, const struct identity *via, struct err *err)
+static enum mcomp_status compute_rights(struct rights **out, const struct identity *identity,
+                                        const struct identity *via, struct err *err)
 {
     const struct config_user *user = NULL;
     struct counted_rights *counted = calloc(1, sizeof *counted);
@@ -181,20 +191,24 @@ enum mcomp_status rights_renew(struct rights **out, const struct rights *old, st
     return compute_rights(out, &old->identity, &old->via, err);
 }
 
-/** Returns true if a serial number has the one spelling that struct identity allows. Any other would not match the list of revoked certificates. */
+/** Returns true if a serial number has the one spelling that struct identity allows. Any other would not match the list
+ *  of revoked certificates. */
 static bool is_canonical_serial(const char *serial)
 {
     size_t digits = strspn(serial, "0123456789abcdef");
-    return digits > 0 && digits <= 2 * IDENTITY_SERIAL_BYTES_MAX && !serial[digits] && (serial[0] != '0' || digits == 1);
+    return digits > 0 && digits <= 2 * IDENTITY_SERIAL_BYTES_MAX && !serial[digits] &&
+           (serial[0] != '0' || digits == 1);
 }
 
-enum mcomp_status rights_impersonate(struct rights **out, const struct rights *sender, const char *uri, const char *serial, uint64_t expiry_s, struct err *err)
+enum mcomp_status rights_impersonate(struct rights **out, const struct rights *sender, const char *uri,
+                                     const char *serial, uint64_t expiry_s, struct err *err)
 {
     struct identity user;
     char name[IDENTITY_TEXT_BYTES];
     *out = NULL;
     if (!sender && (*uri || *serial || expiry_s))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the grid has no section security, and so no users: leave the fields of Impersonate empty");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the grid has no section security, and so no users: leave the fields of Impersonate empty");
     if (!sender)
         return MCOMP_OK;
     if (rights_check_privilege(sender, MAY_BE_NODE, "act for a user", err) != MCOMP_OK)
@@ -202,14 +216,17 @@ enum mcomp_status rights_impersonate(struct rights **out, const struct rights *s
     if (identity_parse(&user, uri, strlen(uri), err) != MCOMP_OK)
         return err_wrap(err, MCOMP_INVALID_ARGUMENT, "identity");
     if (!is_canonical_serial(serial) || expiry_s > INT64_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "serial must be 1 to 40 lower-case hexadecimal digits without leading zeros, and expiry_s less than 2^63");
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "serial must be 1 to 40 lower-case hexadecimal digits without leading zeros, and expiry_s less than 2^63");
     if (user.role == IDENTITY_NODE)
         return err_set(err, MCOMP_PERMISSION_DENIED, "a node cannot be impersonated: name a user or an administrator");
     if (strcmp(user.grid, sender->identity.grid) != 0)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "%s belongs to the grid \"%s\": use a certificate of \"%s\"", identity_text(&user, name), user.grid,
-                       sender->identity.grid);
+        return err_set(err, MCOMP_UNAUTHENTICATED, "%s belongs to the grid \"%s\": use a certificate of \"%s\"",
+                       identity_text(&user, name), user.grid, sender->identity.grid);
     if (expiry_s < clock_utc_ns() / 1000000000u)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s has expired: renew it with 'mcomp cert'", serial, identity_text(&user, name));
+        return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s has expired: renew it with 'mcomp cert'",
+                       serial, identity_text(&user, name));
     snprintf(user.serial, sizeof user.serial, "%s", serial);
     user.not_after_s = (int64_t)expiry_s;
     return compute_rights(out, &user, &sender->identity, err);
@@ -260,7 +277,8 @@ static void reload_without_security(void)
     if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
         return;
     if (config.security.on)
-        log_line(LOG_WARN, "rights", "reload", "", "%s has a section security now: restart this process to switch TLS on", config.path);
+        log_line(LOG_WARN, "rights", "reload", "",
+                 "%s has a section security now: restart this process to switch TLS on", config.path);
     pthread_mutex_lock(&rules.lock);
     if (!config.security.on && config.hash_start == rules.started->hash_start)
         rules.hash = config.hash;
@@ -272,12 +290,17 @@ static void reload_without_security(void)
 static enum mcomp_status check_fixed_settings(const struct config *config, struct err *err)
 {
     const struct config *started = rules.started;
-    if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size || config->nodes != started->nodes)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it describes another grid than the one that is served", config->path);
+    if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size ||
+        config->nodes != started->nodes)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it describes another grid than the one that is served",
+                       config->path);
     if (config_listed_nodes(config) < config_node_count(started))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it has no added_node %" PRIu32 ", which has joined", config->path, config_listed_nodes(config));
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it has no added_node %" PRIu32 ", which has joined",
+                       config->path, config_listed_nodes(config));
     if (!config->security.on)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: the section security is gone: restart the server to serve everybody without TLS", config->path);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s: the section security is gone: restart the server to serve everybody without TLS",
+                       config->path);
     return MCOMP_OK;
 }
 
@@ -311,8 +334,9 @@ bool rights_reload(void)
     (void)update_file_status();
     struct reloaded_config *reloaded = calloc(1, sizeof *reloaded);
     const struct config *unused = reloaded ? &reloaded->config : NULL;
-    enum mcomp_status code = reloaded ? config_load(&reloaded->config, rules.started->path, NULL, &err)
-                                      : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reading %s", rules.started->path);
+    enum mcomp_status code =
+        reloaded ? config_load(&reloaded->config, rules.started->path, NULL, &err)
+                 : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reading %s", rules.started->path);
     size_t users = code == MCOMP_OK ? reloaded->config.users : 0;
     if (reloaded)
         reloaded->references = 1;
@@ -340,7 +364,8 @@ bool rights_reload(void)
 uint32_t rights_config_hash(const struct config *config)
 {
     pthread_mutex_lock(&rules.lock);
-    bool same = rules.config && rules.config->hash_start == config->hash_start; /* identical except for rights, which take effect on reload */
+    /* identical except for rights, which take effect on reload */
+    bool same = rules.config && rules.config->hash_start == config->hash_start;
     uint32_t hash = same ? rules.hash : config->hash;
     pthread_mutex_unlock(&rules.lock);
     return hash;
@@ -384,14 +409,15 @@ static bool includes_patterns(const struct config_user *user, const struct confi
     for (size_t i = 0; other && i < other->names.count; i++)
         includes &= user && patterns_include(&user->names, &other->names.item[i]);
     for (size_t i = 0; other && i < other->read_names.count; i++)
-        includes &= user && (patterns_include(&user->read_names, &other->read_names.item[i]) || patterns_include(&user->names, &other->read_names.item[i]));
+        includes &= user && (patterns_include(&user->read_names, &other->read_names.item[i]) ||
+                             patterns_include(&user->names, &other->read_names.item[i]));
     return includes;
 }
 
 bool rights_include(const struct rights *rights, const struct rights *others)
 {
-    return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write) &&
-           includes_patterns(rights->user, others->user);
+    return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) &&
+           ranges_include(&rights->write, &others->write) && includes_patterns(rights->user, others->user);
 }
 
 enum coverage { COVERS_NONE, COVERS_PART, COVERS_ALL };
@@ -430,9 +456,11 @@ bool rights_writers_may_write(uint64_t from, uint64_t to, uint64_t other_from, u
     return may;
 }
 
-/** Formats the current ranges plus the missing one, e.g. "0..64MiB, 4096..8192". A missing range inside the region directory is widened to
- *  the whole directory, because named regions and locks need all of it. The caller holds the lock. */
-static void format_required_ranges(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])
+/** Formats the current ranges plus the missing one, e.g. "0..64MiB, 4096..8192". A missing range inside the region
+ *  directory is widened to the whole directory, because named regions and locks need all of it. The caller holds the
+ *  lock. */
+static void format_required_ranges(const struct config_ranges *ranges, uint64_t from, uint64_t to,
+                                   char out[RANGES_BYTES])
 {
     uint64_t end = config_grid_bytes(rules.config), directory = end - directory_bytes_for(rules.config->segment_size);
     if (from >= directory && to <= end) {
@@ -461,20 +489,21 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
     va_end(args);
     pthread_mutex_lock(&rules.lock);
     const struct config_user *user = config_user_find(rules.config, rights->identity.name);
-    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->identity.name, config_file_name(),
-             user ? user->line : 0);
+    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting,
+             rights->identity.name, config_file_name(), user ? user->line : 0);
     pthread_mutex_unlock(&rules.lock);
     err_append(err, text);
 }
 
-enum mcomp_status rights_check_range(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
+enum mcomp_status rights_check_range(const struct rights *rights, bool write, uint64_t from, uint64_t to,
+                                     struct err *err)
 {
     const struct config_ranges *ranges = write ? &rights->write : &rights->read;
     char identity[IDENTITY_TEXT_BYTES], required[RANGES_BYTES];
     if (from >= to || !find_uncovered_range(ranges, &from, &to))
         return MCOMP_OK;
-    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64, identity_text(&rights->identity, identity), write ? "write" :
-            "read", from, to);
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64,
+            identity_text(&rights->identity, identity), write ? "write" : "read", from, to);
     if (rights->identity.role == IDENTITY_USER) {
         pthread_mutex_lock(&rules.lock);
         format_required_ranges(ranges, from, to, required);
@@ -491,7 +520,9 @@ enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t
     if (!rights->check_by_name)
         return rights_check_range(rights, write, from, to, err);
     enum mcomp_status code = MCOMP_OK;
-    for (uint64_t end = to; code == MCOMP_OK && from < to && find_uncovered_range(write ? &rights->write : &rights->read, &from, &end); from = end, end = to)
+    for (uint64_t end = to;
+         code == MCOMP_OK && from < to && find_uncovered_range(write ? &rights->write : &rights->read, &from, &end);
+         from = end, end = to)
         code = rights->check_by_name(rights->check_arg, write, from, end, err);
     return code;
 }
@@ -504,10 +535,12 @@ bool rights_cover_range(const struct rights *rights, bool write, uint64_t from, 
 bool rights_match_name(const struct rights *rights, bool write, const char *region_name)
 {
     const struct config_user *user = rights->user;
-    return user && (patterns_match(&user->names, region_name) || (!write && patterns_match(&user->read_names, region_name)));
+    return user &&
+           (patterns_match(&user->names, region_name) || (!write && patterns_match(&user->read_names, region_name)));
 }
 
-enum mcomp_status rights_deny_name(const struct rights *rights, bool write, const char *action, const char *region_name, struct err *err)
+enum mcomp_status rights_deny_name(const struct rights *rights, bool write, const char *action, const char *region_name,
+                                   struct err *err)
 {
     char identity[IDENTITY_TEXT_BYTES], name[MCOMP_REGION_NAME_BYTES];
     size_t length = 0;
@@ -519,9 +552,12 @@ enum mcomp_status rights_deny_name(const struct rights *rights, bool write, cons
     name[length] = 0;
     const char *pattern = patterns_strip_prefix(name);
     err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s %s", identity_text(&rights->identity, identity), action, name);
-    bool creates = strcmp(action, "create") == 0; /* clients also create on a first read, so the user may not need to write at all */
+    /* clients also create on a first read, so the user may not need to write at all */
+    bool creates = strcmp(action, "create") == 0;
     if (creates && rights_match_name(rights, false, region_name))
-        err_append(err, ": `read_names` lets this user only read it. If it does not exist yet, its owner or an administrator must create it first");
+        err_append(
+            err,
+            ": `read_names` lets this user only read it. If it does not exist yet, its owner or an administrator must create it first");
     else if (creates && pattern)
         add_remedy(rights, err, "\"%s\" in names (or in read_names, to only read it)", pattern);
     else if (pattern)
@@ -541,7 +577,8 @@ static const char *setting_for_privilege(enum privilege privilege)
     return privilege & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
 }
 
-enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action, struct err *err)
+enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action,
+                                         struct err *err)
 {
     char identity[IDENTITY_TEXT_BYTES];
     if (rights->privileges & privilege)
@@ -556,7 +593,8 @@ enum mcomp_status rights_check_privilege(const struct rights *rights, enum privi
 
 /* ---- comparing ranges ---- */
 
-/** Returns the first run of addresses from `from` on that is inside the ranges, or with `!inside` outside them. It starts at UINT64_MAX if there is none. */
+/** Returns the first run of addresses from `from` on that is inside the ranges, or with `!inside` outside them. It
+ *  starts at UINT64_MAX if there is none. */
 static struct config_range find_run(const struct config_ranges *ranges, uint64_t from, bool inside)
 {
     for (const struct config_range *range = ranges->item; range < ranges->item + ranges->count; range++) {
@@ -571,7 +609,8 @@ static struct config_range find_run(const struct config_ranges *ranges, uint64_t
     return (struct config_range){inside ? UINT64_MAX : from, UINT64_MAX};
 }
 
-bool rights_find_difference(const char *region_name, struct config_range source, struct config_range target, struct config_range *difference)
+bool rights_find_difference(const char *region_name, struct config_range source, struct config_range target,
+                            struct config_range *difference)
 {
     *difference = (struct config_range){UINT64_MAX, UINT64_MAX};
     pthread_mutex_lock(&rules.lock);
@@ -579,7 +618,8 @@ bool rights_find_difference(const char *region_name, struct config_range source,
         const struct config_user *user = &rules.config->user[i / 2];
         const struct config_ranges *ranges = i % 2 ? &user->write : &user->read;
         bool has_source = ranges->count > 0 && find_run(ranges, source.from, false).from >= source.to;
-        if (has_source && (patterns_match(&user->names, region_name) || (ranges == &user->read && patterns_match(&user->read_names, region_name))))
+        if (has_source && (patterns_match(&user->names, region_name) ||
+                           (ranges == &user->read && patterns_match(&user->read_names, region_name))))
             continue;
         const struct config_range run = ranges->count > 0 ? find_run(ranges, target.from, !has_source) : *difference;
         if (run.from < difference->from)

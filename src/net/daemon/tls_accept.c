@@ -18,18 +18,20 @@
 #include "base/priority.h"
 
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000) /* time limit for a handshake */
-#define LINGER_NS UINT64_C(2000000000)  /* time that a rejected peer gets to read the error */
+#define LINGER_NS UINT64_C(2000000000)             /* time that a rejected peer gets to read the error */
 #define TICK_S 1.0
 #define FLOOD_PER_S 100.0 /* more new connections than this are a flood; fewer cost only a few percent of a CPU */
 
-/** A newly accepted socket. The peer address is fetched immediately, because it is unavailable once the peer has reset the connection. */
+/** A newly accepted socket. The peer address is fetched immediately, because it is unavailable once the peer has reset
+ *  the connection. */
 struct accepted_socket {
     int fd;
     socklen_t bytes; /* length of `from`, or 0 if the address is unknown */
     struct sockaddr_storage from;
 };
 
-/** Counts the handshakes from one source: an IPv4 address, or an IPv6 /64 network, since one host controls all of that. */
+/** Counts the handshakes from one source: an IPv4 address, or an IPv6 /64 network, since one host controls all of
+ *  that. */
 struct source_count {
     struct in6_addr from;
     uint32_t count; /* 0 marks a free slot */
@@ -43,8 +45,8 @@ struct handshake {
     struct channel channel;
     struct accepted_socket peer;
     ev_io io;
-    uint64_t deadline_ns;        /* deadline at which the connection is closed */
-    bool lingering;              /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
+    uint64_t deadline_ns; /* deadline at which the connection is closed */
+    bool lingering; /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
 };
 
 struct handshake_list {
@@ -55,24 +57,26 @@ struct handshake_list {
 struct tls_accept {
     struct tls_context *context; /* borrowed */
     struct tls_accept_callbacks callbacks;
-    struct ev_loop *main_loop;   /* borrowed */
-    struct ev_loop *loop;        /* owned; the acceptor thread's loop */
+    struct ev_loop *main_loop; /* borrowed */
+    struct ev_loop *loop;      /* owned; the acceptor thread's loop */
     pthread_t thread;
-    ev_async wake;               /* wakes the acceptor thread */
-    ev_async completion;         /* wakes the main loop */
-    ev_timer tick;               /* runs while there are handshakes, or a flood */
+    ev_async wake;       /* wakes the acceptor thread */
+    ev_async completion; /* wakes the main loop */
+    ev_timer tick;       /* runs while there are handshakes, or a flood */
 
-    pthread_mutex_t lock;            /* guards the fields from `incoming` to `stop` */
+    pthread_mutex_t lock;                                    /* guards the fields from `incoming` to `stop` */
     struct accepted_socket incoming[TLS_ACCEPT_PENDING_MAX]; /* ring buffer of new sockets, which it owns */
     uint32_t first, count;
     struct handshake_list completed; /* authenticated, waiting for the main loop */
     bool stop;
 
-    struct handshake_list handshakes; /* handshakes in progress; this and the fields below belong to the acceptor thread */
-    struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
-    uint64_t ticked_ns;               /* time of the last tick */
-    uint32_t arrivals;                /* new connections since the last tick */
-    bool is_flooded;                  /* the loop runs at low priority */
+    /* handshakes in progress; this and the fields below belong to the acceptor thread */
+    struct handshake_list handshakes;
+    /* one extra, since a new connection is counted before one is evicted */
+    struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1];
+    uint64_t ticked_ns; /* time of the last tick */
+    uint32_t arrivals;  /* new connections since the last tick */
+    bool is_flooded;    /* the loop runs at low priority */
     struct log_limit log_limit;
 };
 
@@ -124,7 +128,8 @@ static struct source_count *count_source(struct tls_accept *acceptor, const stru
 {
     struct in6_addr from = source_address(peer);
     struct source_count *found = NULL;
-    for (struct source_count *source = acceptor->sources; source < acceptor->sources + TLS_ACCEPT_PENDING_MAX + 1; source++) {
+    for (struct source_count *source = acceptor->sources; source < acceptor->sources + TLS_ACCEPT_PENDING_MAX + 1;
+         source++) {
         if (source->count > 0 && memcmp(&source->from, &from, sizeof from) == 0) {
             found = source;
             break;
@@ -138,7 +143,8 @@ static struct source_count *count_source(struct tls_accept *acceptor, const stru
     return found;
 }
 
-/** Picks the handshake to evict: the oldest from the busiest source. A flood from one address therefore cannot displace others. */
+/** Picks the handshake to evict: the oldest from the busiest source. A flood from one address therefore cannot displace
+ *  others. */
 static struct handshake *pick_eviction_victim(const struct tls_accept *acceptor)
 {
     struct handshake *found = acceptor->handshakes.first;
@@ -157,7 +163,8 @@ static void log_rejection(struct tls_accept *acceptor, const struct handshake *h
     if (!log_limit_allow(&acceptor->log_limit, "door"))
         return;
     if (peer->bytes > 0)
-        (void)getnameinfo((const struct sockaddr *)&peer->from, peer->bytes, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+        (void)getnameinfo((const struct sockaddr *)&peer->from, peer->bytes, host, sizeof host, port, sizeof port,
+                          NI_NUMERICHOST | NI_NUMERICSERV);
     snprintf(keys, sizeof keys, "client=%s:%s", host, port);
     log_err(LOG_WARN, "door", "refuse", keys, reason);
 }
@@ -230,8 +237,8 @@ static bool has_peer_closed(const struct handshake *handshake)
     return poll(&probe, 1, 0) > 0;
 }
 
-/** Peeks at the first byte, and starts TLS if the peer speaks it. Returns false if no data has arrived, or if the peer was answered,
- *  rejected or closed. */
+/** Peeks at the first byte, and starts TLS if the peer speaks it. Returns false if no data has arrived, or if the peer
+ *  was answered, rejected or closed. */
 static bool detect_tls(struct handshake *handshake)
 {
     struct err reason;
@@ -243,19 +250,24 @@ static bool detect_tls(struct handshake *handshake)
         close_handshake(handshake);
         return false;
     }
-    if (first != CHANNEL_TLS_BYTE && handshake->acceptor->callbacks.serve_plaintext(handshake->acceptor->callbacks.arg, &handshake->channel)) {
+    if (first != CHANNEL_TLS_BYTE &&
+        handshake->acceptor->callbacks.serve_plaintext(handshake->acceptor->callbacks.arg, &handshake->channel)) {
         start_lingering(handshake);
         return false;
     }
     if (first != CHANNEL_TLS_BYTE && channel_is_http2(&handshake->channel)) {
-        err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Give the gRPC client the grid's ca.crt, and a certificate and "
-                "key from 'mcomp cert user NAME'");
+        err_set(
+            &reason, MCOMP_UNAUTHENTICATED,
+            "this grid accepts only connections with TLS. Give the gRPC client the grid's ca.crt, and a certificate and "
+            "key from 'mcomp cert user NAME'");
         reject_peer(handshake, &reason);
         return false;
     }
     if (first != CHANNEL_TLS_BYTE) {
-        err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
-                "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 do not support TLS");
+        err_set(
+            &reason, MCOMP_UNAUTHENTICATED,
+            "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
+            "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 do not support TLS");
         reject_peer(handshake, &reason);
         return false;
     }
@@ -286,14 +298,21 @@ static void advance_handshake(struct handshake *handshake)
         return;
     switch (channel_handshake(&handshake->channel, &reason)) {
     case CHANNEL_READY:
-        if (handshake->acceptor->callbacks.admit(handshake->acceptor->callbacks.arg, channel_peer(&handshake->channel), &reason))
+        if (handshake->acceptor->callbacks.admit(handshake->acceptor->callbacks.arg, channel_peer(&handshake->channel),
+                                                 &reason))
             hand_to_main_loop(handshake);
         else
             reject_peer(handshake, &reason);
         break;
-    case CHANNEL_WANTS_READ: watch_events(handshake, EV_READ); break;
-    case CHANNEL_WANTS_WRITE: watch_events(handshake, EV_WRITE); break;
-    case CHANNEL_REFUSED: reject_peer(handshake, &reason); break;
+    case CHANNEL_WANTS_READ:
+        watch_events(handshake, EV_READ);
+        break;
+    case CHANNEL_WANTS_WRITE:
+        watch_events(handshake, EV_WRITE);
+        break;
+    case CHANNEL_REFUSED:
+        reject_peer(handshake, &reason);
+        break;
     case CHANNEL_FAILED:
         log_rejection(handshake->acceptor, handshake, &reason);
         close_handshake(handshake);
@@ -308,7 +327,8 @@ static void handshake_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events
     struct handshake *handshake = watcher->data;
     struct tls_accept *acceptor = handshake->acceptor;
     advance_handshake(handshake);
-    drain_incoming(acceptor); /* accept new sockets now, or their ring buffer could fill up during a long series of handshakes */
+    /* accept new sockets now, or their ring buffer could fill up during a long series of handshakes */
+    drain_incoming(acceptor);
 }
 
 static void start_tick_timer(struct tls_accept *acceptor)
@@ -360,7 +380,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     struct err reason;
     uint64_t now_ns = clock_mono_ns();
     bool has_more_to_log = log_limit_tick(&acceptor->log_limit, "door");
-    uint64_t passed_ns = now_ns - acceptor->ticked_ns, tick_ns = (uint64_t)(TICK_S * 1e9), late_ns = passed_ns > tick_ns ? passed_ns - tick_ns : 0;
+    uint64_t passed_ns = now_ns - acceptor->ticked_ns, tick_ns = (uint64_t)(TICK_S * 1e9),
+             late_ns = passed_ns > tick_ns ? passed_ns - tick_ns : 0;
     acceptor->ticked_ns = now_ns;
     detect_flood(acceptor, tick_ns + late_ns); /* after a late tick, the next can follow at once */
     for (struct handshake *handshake = acceptor->handshakes.first, *next; handshake; handshake = next) {
@@ -369,7 +390,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         if (now_ns < handshake->deadline_ns)
             continue;
         if (!handshake->lingering) {
-            err_set(&reason, MCOMP_DEADLINE_EXCEEDED, "connected, but did not finish the TLS handshake within %" PRIu64 " s",
+            err_set(&reason, MCOMP_DEADLINE_EXCEEDED,
+                    "connected, but did not finish the TLS handshake within %" PRIu64 " s",
                     HANDSHAKE_TIMEOUT_NS / 1000000000u);
             log_rejection(acceptor, handshake, &reason);
         }
@@ -421,7 +443,8 @@ static void *flood_main(void *arg)
     return NULL;
 }
 
-/** An unprivileged thread cannot raise its priority again, so a second thread takes over the loop for the length of a flood. */
+/** An unprivileged thread cannot raise its priority again, so a second thread takes over the loop for the length of a
+ *  flood. */
 static void *tls_accept_main(void *arg)
 {
     struct tls_accept *acceptor = arg;
@@ -485,8 +508,8 @@ static void free_acceptor(struct tls_accept *acceptor)
     free(acceptor);
 }
 
-enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *context, const struct tls_accept_callbacks *callbacks, struct ev_loop *loop,
-                                  struct err *err)
+enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *context,
+                                  const struct tls_accept_callbacks *callbacks, struct ev_loop *loop, struct err *err)
 {
     struct tls_accept *acceptor = calloc(1, sizeof *acceptor);
     if (!acceptor)
@@ -495,7 +518,8 @@ enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *c
     acceptor->callbacks = *callbacks;
     acceptor->main_loop = loop;
     pthread_mutex_init(&acceptor->lock, NULL);
-    acceptor->loop = ev_loop_new(EVBACKEND_POLL); /* epoll would keep reporting sockets that were handed to another thread */
+    /* epoll would keep reporting sockets that were handed to another thread */
+    acceptor->loop = ev_loop_new(EVBACKEND_POLL);
     if (!acceptor->loop) {
         free_acceptor(acceptor);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop for handshakes");

@@ -11,14 +11,16 @@ static enum mcomp_status fail_connect(int reason, struct err *err)
     return err->code = MCOMP_UNAVAILABLE;
 }
 
-enum mcomp_status connector_start(struct channel *channel, const struct sockaddr_storage *address, socklen_t address_bytes, struct err *err)
+enum mcomp_status connector_start(struct channel *channel, const struct sockaddr_storage *address,
+                                  socklen_t address_bytes, struct err *err)
 {
     const int on = 1;
     *channel = channel_plain(socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     if (channel->fd < 0)
         return err_sys(err, errno, "cannot create a socket");
     (void)setsockopt(channel->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    if (connect(channel->fd, (const struct sockaddr *)address, address_bytes) == 0 || errno == EINPROGRESS || errno == EINTR)
+    if (connect(channel->fd, (const struct sockaddr *)address, address_bytes) == 0 || errno == EINPROGRESS ||
+        errno == EINTR)
         return MCOMP_OK;
     enum mcomp_status code = fail_connect(errno, err);
     channel_close(channel);

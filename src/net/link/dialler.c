@@ -7,12 +7,14 @@
 #include "base/keep_alive.h"
 #include "net/link/connector.h"
 
-#define ADDRESS_TIMEOUT_S 3.              /* time for one address to connect and answer the greeting before the next is tried */
-#define FAILOVER_TIMEOUT_S .4              /* shorter limit if another process may serve the node; grows by a quarter per failure, for slow machines */
-#define KEEPALIVE_S 10               /* a peer that acknowledges nothing for this long is considered dead */
+#define ADDRESS_TIMEOUT_S 3. /* time for one address to connect and answer the greeting before the next is tried */
+/* shorter limit if another process may serve the node; grows by a quarter per failure, for slow machines */
+#define FAILOVER_TIMEOUT_S .4
+#define KEEPALIVE_S 10 /* a peer that acknowledges nothing for this long is considered dead */
 #define BACKOFF_MIN_NS 50000000ull
 #define BACKOFF_MAX_NS 2000000000ull
-#define BACKOFF_MAX_FAILOVER_NS 200000000ull /* maximum backoff for a node with two processes, since failover is quick */
+/* maximum backoff for a node with two processes, since failover is quick */
+#define BACKOFF_MAX_FAILOVER_NS 200000000ull
 
 /* ---- failures ---- */
 
@@ -45,7 +47,8 @@ static void report_lost(struct dialler_conn *dial, const struct err *err)
     uint64_t max_ns = dial->resolved.twofold ? BACKOFF_MAX_FAILOVER_NS : BACKOFF_MAX_NS;
     disconnect(dial);
     dialler_discard_queued(dialler, dial->node);
-    dial->reuse_addresses = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->got_not_serving);
+    dial->reuse_addresses =
+        dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->got_not_serving);
     dial->state = DIAL_CLOSED;
     dial->failures++;
     dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;
@@ -76,7 +79,8 @@ static void failure_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int
 {
     struct dialler_conn *dial = watcher->data;
     if (!(events & EV_CUSTOM))
-        err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s", dial->connect_ns ? ", although it accepts connections" : "");
+        err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s",
+                dial->connect_ns ? ", although it accepts connections" : "");
     handle_failure(dial);
 }
 
@@ -135,7 +139,8 @@ static void send_greeting(struct dialler_conn *dial)
     struct dialler *dialler = dial->dialler;
     struct outgoing *greeting = dialler->callbacks.build_greeting(dialler->callbacks.arg, dial->node);
     int fd = dial->channel.fd;
-    if (!greeting || !stream_open(&dial->stream, &stream_calls, dial, dialler->loop, &dial->channel, dialler->frame_limit)) {
+    if (!greeting ||
+        !stream_open(&dial->stream, &stream_calls, dial, dialler->loop, &dial->channel, dialler->frame_limit)) {
         free(greeting);
         err_set(&dial->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a connection");
         fail_later(dial);
@@ -173,7 +178,8 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
         struct dialler_conn *dial = &dialler->dial[node];
         if (dial->state != DIAL_LOOKING_UP)
             continue;
-        if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) { /* if the lookup failed, the cached addresses may still be valid */
+        /* if the lookup failed, the cached addresses may still be valid */
+        if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) {
             dial->resolved = resolved;
             dial->first_address = 0;
         }
@@ -296,8 +302,9 @@ void dialler_trim(struct dialler *dialler)
 
 /* ---- setup and teardown ---- */
 
-enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
-                               const struct dialler_callbacks *callbacks, struct err *err)
+enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of,
+                               struct ev_loop *loop, size_t frame_limit, const struct dialler_callbacks *callbacks,
+                               struct err *err)
 {
     *dialler = (struct dialler){.config = config, .loop = loop, .callbacks = *callbacks, .frame_limit = frame_limit};
     dialler->dial = calloc(GRID_NODES_MAX, sizeof *dialler->dial);

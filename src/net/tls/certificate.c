@@ -37,7 +37,8 @@ void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX
     out[used] = '\0';
 }
 
-/** Parses the identity from the certificate's mcomp:// URI, of which there must be exactly one. Errors: UNAUTHENTICATED. */
+/** Parses the identity from the certificate's mcomp:// URI, of which there must be exactly one. Errors:
+ *  UNAUTHENTICATED. */
 static enum mcomp_status parse_alt_names(struct identity *identity, const GENERAL_NAMES *names, struct err *err)
 {
     unsigned found = 0;
@@ -57,8 +58,11 @@ static enum mcomp_status parse_alt_names(struct identity *identity, const GENERA
         return err_wrap(err, MCOMP_UNAUTHENTICATED, "the certificate's name");
     if (found == 1)
         return MCOMP_OK;
-    return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s: it needs exactly one URI such as mcomp://GRID/user/NAME among its subject's alternative "
-                   "names; 'mcomp cert' makes such certificates", found ? "has several names for mcomp" : "does not say who it is for");
+    return err_set(
+        err, MCOMP_UNAUTHENTICATED,
+        "the certificate %s: it needs exactly one URI such as mcomp://GRID/user/NAME among its subject's alternative "
+        "names; 'mcomp cert' makes such certificates",
+        found ? "has several names for mcomp" : "does not say who it is for");
 }
 
 enum mcomp_status certificate_identity(struct identity *identity, const X509 *cert, struct err *err)
@@ -82,37 +86,50 @@ enum mcomp_status certificate_identity(struct identity *identity, const X509 *ce
 static const char *format_reissue_command(const struct identity *identity, char command[COMMAND_BYTES])
 {
     char text[IDENTITY_TEXT_BYTES];
-    snprintf(command, COMMAND_BYTES, "mcomp cert %s", identity->role == IDENTITY_NONE ? "user NAME" : identity_text(identity, text));
+    snprintf(command, COMMAND_BYTES, "mcomp cert %s",
+             identity->role == IDENTITY_NONE ? "user NAME" : identity_text(identity, text));
     return command;
 }
 
-enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity, struct err *err)
+enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity,
+                                             struct err *err)
 {
     char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES];
     identity_text(identity, text);
     if (strcmp(identity->grid, policy->self.grid) != 0 && policy->node == CERTIFICATE_ANY_PEER)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s is for grid \"%s\", and this is grid \"%s\": make one for this grid with '%s'", text,
-                       identity->grid, policy->self.grid, format_reissue_command(identity, command));
+        return err_set(
+            err, MCOMP_UNAUTHENTICATED,
+            "the certificate of %s is for grid \"%s\", and this is grid \"%s\": make one for this grid with '%s'", text,
+            identity->grid, policy->self.grid, format_reissue_command(identity, command));
     if (strcmp(identity->grid, policy->self.grid) != 0)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "%s of grid \"%s\" answers there, and this is grid \"%s\": compare the addresses in both grids' mcomp.cfg",
-                       text, identity->grid, policy->self.grid);
+        return err_set(
+            err, MCOMP_UNAUTHENTICATED,
+            "%s of grid \"%s\" answers there, and this is grid \"%s\": compare the addresses in both grids' mcomp.cfg",
+            text, identity->grid, policy->self.grid);
     bool any = policy->node == CHANNEL_ANY_NODE;
-    if (policy->node == CERTIFICATE_ANY_PEER || (identity->role == IDENTITY_NODE && (any || identity->node == policy->node)))
+    if (policy->node == CERTIFICATE_ANY_PEER ||
+        (identity->role == IDENTITY_NODE && (any || identity->node == policy->node)))
         return MCOMP_OK;
     if (any)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s answers there, not that of a node", text);
     if (identity->role == IDENTITY_NODE)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "%s answers there, not node %" PRIu32 ": compare the addresses in mcomp.cfg with the nodes' certificates",
+        return err_set(err, MCOMP_UNAUTHENTICATED,
+                       "%s answers there, not node %" PRIu32
+                       ": compare the addresses in mcomp.cfg with the nodes' certificates",
                        text, policy->node);
-    return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s answers there, not that of node %" PRIu32 ": give the node its own, made by "
-                   "'mcomp cert node %" PRIu32 "'", text, policy->node, policy->node);
+    return err_set(err, MCOMP_UNAUTHENTICATED,
+                   "the certificate of %s answers there, not that of node %" PRIu32 ": give the node its own, made by "
+                   "'mcomp cert node %" PRIu32 "'",
+                   text, policy->node, policy->node);
 }
 
 enum mcomp_status certificate_check_dates(const struct peer_policy *policy, const X509 *cert, struct err *err)
 {
     struct identity identity;
-    char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES], begin[CLOCK_TEXT_BYTES], end[CLOCK_TEXT_BYTES], now[CLOCK_TEXT_BYTES], here[IDENTITY_TEXT_BYTES];
-    int64_t from_s = certificate_time_to_unix(X509_get0_notBefore(cert)), to_s = certificate_time_to_unix(X509_get0_notAfter(cert));
+    char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES], begin[CLOCK_TEXT_BYTES], end[CLOCK_TEXT_BYTES],
+        now[CLOCK_TEXT_BYTES], here[IDENTITY_TEXT_BYTES];
+    int64_t from_s = certificate_time_to_unix(X509_get0_notBefore(cert)),
+            to_s = certificate_time_to_unix(X509_get0_notAfter(cert));
     uint64_t now_ns = clock_utc_ns();
     int64_t now_s = (int64_t)(now_ns / 1000000000u);
     if (now_s >= from_s && now_s <= to_s)
@@ -127,14 +144,20 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
     else
         snprintf(here, sizeof here, "this machine");
     if (now_s < from_s)
-        return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s is not valid before %s, and the clock of %s says %s: set the clock that is wrong",
-                       text, clock_format_utc((uint64_t)from_s * 1000000000u, begin), here, now);
-    return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
+        return err_set(
+            err, MCOMP_UNAUTHENTICATED,
+            "the certificate of %s is not valid before %s, and the clock of %s says %s: set the clock that is wrong",
+            text, clock_format_utc((uint64_t)from_s * 1000000000u, begin), here, now);
+    return err_set(err, MCOMP_UNAUTHENTICATED,
+                   "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
                    "the clock is "
-                   "wrong", text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now, format_reissue_command(&identity, command));
+                   "wrong",
+                   text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now,
+                   format_reissue_command(&identity, command));
 }
 
-void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert, int verify_error, struct err *err)
+void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert,
+                                int verify_error, struct err *err)
 {
     struct identity identity = {0};
     char text[IDENTITY_TEXT_BYTES], whose[IDENTITY_TEXT_BYTES + 8] = "", command[COMMAND_BYTES];
@@ -149,16 +172,21 @@ void certificate_describe_error(const struct peer_policy *policy, const X509 *pe
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
     case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-        if (identity.role == IDENTITY_NONE || strcmp(identity.grid, policy->self.grid) == 0 || certificate_check_identity(policy, &identity, err) == MCOMP_OK)
-            err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s was not issued by the authority of grid \"%s\": check that both sides have the same "
-                    "ca.crt; if so, make a new certificate with '%s' on the machine that has the authority's key",
-                    whose, policy->self.grid, format_reissue_command(&identity, command));
+        if (identity.role == IDENTITY_NONE || strcmp(identity.grid, policy->self.grid) == 0 ||
+            certificate_check_identity(policy, &identity, err) == MCOMP_OK)
+            err_set(
+                err, MCOMP_UNAUTHENTICATED,
+                "the certificate%s was not issued by the authority of grid \"%s\": check that both sides have the same "
+                "ca.crt; if so, make a new certificate with '%s' on the machine that has the authority's key",
+                whose, policy->self.grid, format_reissue_command(&identity, command));
         break;
     case X509_V_ERR_INVALID_PURPOSE:
-        err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s may not be used for this: its extended key usage must have %s, or be absent", whose,
+        err_set(err, MCOMP_UNAUTHENTICATED,
+                "the certificate%s may not be used for this: its extended key usage must have %s, or be absent", whose,
                 policy->node == CERTIFICATE_ANY_PEER ? "clientAuth" : "serverAuth");
         break;
     default:
-        err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s is refused: %s", whose, X509_verify_cert_error_string(verify_error));
+        err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s is refused: %s", whose,
+                X509_verify_cert_error_string(verify_error));
     }
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** TLS over a non-blocking socket.
  *
- *  OpenSSL performs the handshake. Our own record layer (records.h) then takes over with its keys; if that is not possible, the OpenSSL
- *  session stays in use. OpenSSL reads directly from the socket. All output goes to the `out` buffer, which is flushed after each batch, so
- *  one system call sends many records. As a result a write never has to wait, and a read never has to write. The buffer is kept until the
- *  socket has taken all of it. */
+ *  OpenSSL performs the handshake. Our own record layer (records.h) then takes over with its keys; if that is not
+ *  possible, the OpenSSL session stays in use. OpenSSL reads directly from the socket. All output goes to the `out`
+ *  buffer, which is flushed after each batch, so one system call sends many records. As a result a write never has to
+ *  wait, and a read never has to write. The buffer is kept until the socket has taken all of it. */
 #include "net/tls/channel.h"
 
 #include <openssl/err.h>
@@ -17,40 +17,42 @@
 #include "net/tls/internal.h"
 #include "net/tls/records.h"
 
-#define BATCH_BYTES 131072u     /* bytes encrypted and sent at a time, while they are still in the CPU cache */
+#define BATCH_BYTES 131072u /* bytes encrypted and sent at a time, while they are still in the CPU cache */
 #define IN_BYTES (2u * (TLS_HEADER_BYTES + RECORD_SEALED_BYTES)) /* initial size of the receive buffer */
-#define IN_LARGE_BYTES (4u * IN_BYTES)                             /* size of the receive buffer once a read has filled it */
+#define IN_LARGE_BYTES (4u * IN_BYTES) /* size of the receive buffer once a read has filled it */
 #define SESSION_WRITE_BYTES 17408u     /* size of OpenSSL's write buffer */
-#define OUT_RETAINED_BYTES 16384u        /* size of the output buffer that is kept between batches */
-#define OUT_BYTES_MAX (BATCH_BYTES + 65536u) /* output limit: one batch plus TLS control messages. A peer that exceeds it by not reading is disconnected */
+#define OUT_RETAINED_BYTES 16384u      /* size of the output buffer that is kept between batches */
+/* output limit: one batch plus TLS control messages. A peer that exceeds it by not reading is disconnected */
+#define OUT_BYTES_MAX (BATCH_BYTES + 65536u)
 #define READS_MAX 2u            /* consecutive reads without application data before we yield to other connections */
 #define HANDSHAKE_READS_MAX 32u /* consecutive socket reads during the handshake; each record takes two */
 
 struct channel_tls {
-    SSL *session;                 /* owned; NULL once our record layer has taken over */
-    struct record_layer *records; /* owned; our record layer, or NULL while OpenSSL handles records */
+    SSL *session;                   /* owned; NULL once our record layer has taken over */
+    struct record_layer *records;   /* owned; our record layer, or NULL while OpenSSL handles records */
     struct traffic_secrets secrets; /* traffic secrets, collected during the handshake */
-    int fd;                       /* borrowed from the channel */
+    int fd;                         /* borrowed from the channel */
     bool accepting;
-    bool offers_http2, is_http2;  /* whether the client may choose HTTP/2 by ALPN, and whether it has */
-    bool read_any, not_tls;       /* whether the first byte has arrived, and whether it showed that the peer does not speak TLS */
-    bool would_block;             /* the last socket read found no data, or was skipped because `reads` ran out */
-    uint8_t reads;                /* socket reads that OpenSSL may still make before it must yield */
-    bool full;                    /* the last socket read filled the buffer */
-    bool may_block;               /* the next read may block; used only with our own record layer */
-    bool eof;                     /* the peer closed the connection, or a read failed with `error` */
-    bool buffers;                 /* the OpenSSL session may have buffers allocated */
-    bool last_byte_held;          /* the last byte of the previous send is in `out`, but was not reported as accepted */
+    bool offers_http2, is_http2; /* whether the client may choose HTTP/2 by ALPN, and whether it has */
+    /* whether the first byte has arrived, and whether it showed that the peer does not speak TLS */
+    bool read_any, not_tls;
+    bool would_block;    /* the last socket read found no data, or was skipped because `reads` ran out */
+    uint8_t reads;       /* socket reads that OpenSSL may still make before it must yield */
+    bool full;           /* the last socket read filled the buffer */
+    bool may_block;      /* the next read may block; used only with our own record layer */
+    bool eof;            /* the peer closed the connection, or a read failed with `error` */
+    bool buffers;        /* the OpenSSL session may have buffers allocated */
+    bool last_byte_held; /* the last byte of the previous send is in `out`, but was not reported as accepted */
     int error;
-    uint8_t *in;                  /* owned, or NULL; only with `records`. [in_at, in_end) is received ciphertext */
+    uint8_t *in; /* owned, or NULL; only with `records`. [in_at, in_end) is received ciphertext */
     size_t in_at, in_end, in_capacity;
-    size_t data_at, data_end;     /* range of `in`, before in_at, with decrypted data that has not been consumed */
-    uint8_t *out;                 /* owned; [out_at, out_end) is ciphertext that has not been sent */
+    size_t data_at, data_end; /* range of `in`, before in_at, with decrypted data that has not been consumed */
+    uint8_t *out;             /* owned; [out_at, out_end) is ciphertext that has not been sent */
     size_t out_at, out_end, out_capacity;
-    int verify_error;             /* first certificate verification error (X509_V_ERR_…), or 0 */
+    int verify_error; /* first certificate verification error (X509_V_ERR_…), or 0 */
     struct peer_policy policy;
     struct identity peer;
-    struct err failure;           /* reason for the failure; its code is OK if only errno is known */
+    struct err failure; /* reason for the failure; its code is OK if only errno is known */
 };
 
 /* ---- the BIO between OpenSSL and the socket ---- */
@@ -125,19 +127,20 @@ static pthread_once_t method_once = PTHREAD_ONCE_INIT;
 static void create_bio_method(void)
 {
     BIO_METHOD *created = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "mcomp");
-    if (created && BIO_meth_set_write(created, bio_write) && BIO_meth_set_read(created, bio_read) && BIO_meth_set_ctrl(created, bio_control) &&
-        BIO_meth_set_create(created, bio_create))
+    if (created && BIO_meth_set_write(created, bio_write) && BIO_meth_set_read(created, bio_read) &&
+        BIO_meth_set_ctrl(created, bio_control) && BIO_meth_set_create(created, bio_create))
         method = created;
     else
         BIO_meth_free(created);
 }
 
-/** Sends the buffered ciphertext. Set `more` if another batch follows immediately (MSG_MORE). Returns 0 if everything was sent, otherwise
- *  -1 and errno, which is EAGAIN if the socket is full. */
+/** Sends the buffered ciphertext. Set `more` if another batch follows immediately (MSG_MORE). Returns 0 if everything
+ *  was sent, otherwise -1 and errno, which is EAGAIN if the socket is full. */
 static int flush_batch(struct channel_tls *tls, bool more)
 {
     while (tls->out_at < tls->out_end) {
-        ssize_t n = send(tls->fd, tls->out + tls->out_at, tls->out_end - tls->out_at, MSG_DONTWAIT | MSG_NOSIGNAL | (more ? MSG_MORE : 0));
+        ssize_t n = send(tls->fd, tls->out + tls->out_at, tls->out_end - tls->out_at,
+                         MSG_DONTWAIT | MSG_NOSIGNAL | (more ? MSG_MORE : 0));
         if (n < 0 && errno != EINTR)
             return -1;
         tls->out_at += n > 0 ? (size_t)n : 0;
@@ -163,8 +166,9 @@ static void release_output(struct channel_tls *tls, size_t retained)
 
 /* ---- peer verification ---- */
 
-/** OpenSSL verify callback. A server accepts any certificate at this point, so that it can send the client a readable error;
- *  channel_handshake() rejects it afterwards. A client aborts the handshake here, which sends the server an alert. */
+/** OpenSSL verify callback. A server accepts any certificate at this point, so that it can send the client a readable
+ *  error; channel_handshake() rejects it afterwards. A client aborts the handshake here, which sends the server an
+ *  alert. */
 static int verify_cb(int ok, X509_STORE_CTX *store)
 {
     const SSL *session = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
@@ -172,7 +176,8 @@ static int verify_cb(int ok, X509_STORE_CTX *store)
     const X509 *cert = X509_STORE_CTX_get_current_cert(store);
     if (!ok && !tls->verify_error) {
         tls->verify_error = X509_STORE_CTX_get_error(store);
-        certificate_describe_error(&tls->policy, X509_STORE_CTX_get0_cert(store), cert, tls->verify_error, &tls->failure);
+        certificate_describe_error(&tls->policy, X509_STORE_CTX_get0_cert(store), cert, tls->verify_error,
+                                   &tls->failure);
     }
     if (tls->accepting)
         return 1;
@@ -181,7 +186,8 @@ static int verify_cb(int ok, X509_STORE_CTX *store)
     if (X509_STORE_CTX_get_error_depth(store) > 0)
         return 1;
     struct identity identity;
-    if (certificate_identity(&identity, cert, &tls->failure) == MCOMP_OK && certificate_check_identity(&tls->policy, &identity, &tls->failure) == MCOMP_OK &&
+    if (certificate_identity(&identity, cert, &tls->failure) == MCOMP_OK &&
+        certificate_check_identity(&tls->policy, &identity, &tls->failure) == MCOMP_OK &&
         tls_context_check_revoked(session, &identity, &tls->failure) == MCOMP_OK)
         return 1;
     X509_STORE_CTX_set_error(store, tls->verify_error = X509_V_ERR_HOSTNAME_MISMATCH);
@@ -194,10 +200,11 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
     const X509 *cert = SSL_get0_peer_certificate(tls->session);
     struct identity identity;
     if (!cert)
-        return err_set(&tls->failure, MCOMP_UNAUTHENTICATED,
-                       "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
-                       "its two files to the client",
-                       tls->policy.self.grid);
+        return err_set(
+            &tls->failure, MCOMP_UNAUTHENTICATED,
+            "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
+            "its two files to the client",
+            tls->policy.self.grid);
     if (tls->verify_error)
         return MCOMP_UNAUTHENTICATED; /* verify_cb() has stored the reason */
     if (SSL_get_verify_result(tls->session) != X509_V_OK) {
@@ -222,7 +229,8 @@ void channel_keylog_cb(const SSL *session, const char *line)
     keys_parse_keylog_line(&tls->secrets, line);
 }
 
-int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list, unsigned bytes, void *arg UNUSED)
+int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list,
+                    unsigned bytes, void *arg UNUSED)
 {
     struct channel_tls *tls = SSL_get_app_data(session);
     for (unsigned at = 0; tls->offers_http2 && at + 3 <= bytes; at += 1u + list[at]) {
@@ -297,7 +305,8 @@ bool channel_is_http2(const struct channel *channel)
     uint8_t input[HTTP2_PREFACE_BYTES];
     if (channel->tls)
         return channel->tls->is_http2;
-    return recv(channel->fd, input, sizeof input, MSG_PEEK | MSG_DONTWAIT) == (ssize_t)sizeof input && is_http2_preface(input, sizeof input);
+    return recv(channel->fd, input, sizeof input, MSG_PEEK | MSG_DONTWAIT) == (ssize_t)sizeof input &&
+           is_http2_preface(input, sizeof input);
 }
 
 bool channel_connect(struct channel *channel, struct tls_context *context, uint32_t node)
@@ -305,7 +314,8 @@ bool channel_connect(struct channel *channel, struct tls_context *context, uint3
     return start_tls(channel, context, false, node);
 }
 
-/** Returns an explanation for an OpenSSL reason code (a peer's alert or a local error), or NULL if there is no specific one. */
+/** Returns an explanation for an OpenSSL reason code (a peer's alert or a local error), or NULL if there is no specific
+ *  one. */
 static const char *describe_ssl_reason(int reason)
 {
     switch (reason) {
@@ -330,7 +340,8 @@ static const char *describe_ssl_reason(int reason)
     }
 }
 
-/** Stores the reason for a failure in tls->failure, unless one is already set. `kind` is the result of SSL_get_error(). */
+/** Stores the reason for a failure in tls->failure, unless one is already set. `kind` is the result of
+ *  SSL_get_error(). */
 static void explain_failure(struct channel_tls *tls, int kind, int error)
 {
     unsigned long first = ERR_peek_error();
@@ -338,11 +349,14 @@ static void explain_failure(struct channel_tls *tls, int kind, int error)
     if (tls->failure.code != MCOMP_OK)
         return;
     if (tls->not_tls)
-        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "it answers without TLS: either its mcomp.cfg has no section security, or another program has this port");
+        err_set(
+            &tls->failure, MCOMP_UNAUTHENTICATED,
+            "it answers without TLS: either its mcomp.cfg has no section security, or another program has this port");
     else if (kind == SSL_ERROR_SSL && known)
         err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
     else if (kind == SSL_ERROR_SSL && first)
-        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s", ERR_reason_error_string(first) ? ERR_reason_error_string(first) : "no reason given");
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s",
+                ERR_reason_error_string(first) ? ERR_reason_error_string(first) : "no reason given");
     else if (kind == SSL_ERROR_SYSCALL && error)
         err_sys(&tls->failure, error, "connection lost");
     else
@@ -392,8 +406,8 @@ const struct identity *channel_peer(const struct channel *channel)
 
 /* ---- receiving ---- */
 
-/** Tries to send pending TLS control messages. Does nothing while the buffer holds data that was not reported as accepted, since the peer
- *  must not act on that data. */
+/** Tries to send pending TLS control messages. Does nothing while the buffer holds data that was not reported as
+ *  accepted, since the peer must not act on that data. */
 static void flush_control_messages(struct channel_tls *tls)
 {
     if (tls->out_at < tls->out_end && !tls->last_byte_held)
@@ -416,14 +430,14 @@ static void fail_record_layer(struct channel_tls *tls)
     if (known)
         err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
     else
-        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s%s", records->alerted ? "the other side reports: " : "",
-                SSL_alert_desc_string_long(records->alert));
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s%s",
+                records->alerted ? "the other side reports: " : "", SSL_alert_desc_string_long(records->alert));
     if (!records->alerted)
         queue_alert(tls, records->alert);
 }
 
-/** Prepares the receive buffer: moves a partial record to the front, and enlarges the buffer if the last read filled it. Returns false if
- *  out of memory. */
+/** Prepares the receive buffer: moves a partial record to the front, and enlarges the buffer if the last read filled
+ *  it. Returns false if out of memory. */
 static bool prepare_input(struct channel_tls *tls)
 {
     size_t part = tls->in_end - tls->in_at, capacity = tls->in && tls->full ? IN_LARGE_BYTES : IN_BYTES;
@@ -463,7 +477,8 @@ static bool read_ciphertext(struct channel_tls *tls)
     return n > 0;
 }
 
-/** Decrypts the next complete record: into `to` if it fits, otherwise in place. Returns the number of bytes written to `to`. */
+/** Decrypts the next complete record: into `to` if it fits, otherwise in place. Returns the number of bytes written to
+ *  `to`. */
 static size_t decrypt_record(struct channel_tls *tls, size_t bytes, uint8_t *to, size_t capacity)
 {
     uint8_t *at = tls->in + tls->in_at, *data = at + TLS_HEADER_BYTES;
@@ -492,12 +507,15 @@ static size_t consume_plaintext(struct channel_tls *tls, uint8_t *to, size_t cap
     return bytes;
 }
 
-/** Receives through our record layer, and returns the number of bytes. Sets *more if further input is already buffered. */
+/** Receives through our record layer, and returns the number of bytes. Sets *more if further input is already
+ *  buffered. */
 static size_t receive_records(struct channel_tls *tls, uint8_t *to, size_t capacity, bool *more)
 {
     size_t got = 0, bytes = 0;
-    for (unsigned reads = 0; !tls->eof; ) {
-        bytes = !tls->in || tls->data_at < tls->data_end ? 0 : records_peek_length(tls->in + tls->in_at, tls->in_end - tls->in_at);
+    for (unsigned reads = 0; !tls->eof;) {
+        bytes = !tls->in || tls->data_at < tls->data_end
+                    ? 0
+                    : records_peek_length(tls->in + tls->in_at, tls->in_end - tls->in_at);
         if (got == capacity)
             break;
         if (tls->data_at < tls->data_end)
@@ -536,7 +554,8 @@ static size_t receive_with_openssl(struct channel_tls *tls, uint8_t *to, size_t 
                 break;
             continue;
         }
-        if (tls->would_block && SSL_want_read(tls->session)) /* SSL_get_error() is slower, and would see unrelated errors on this thread's queue */
+        /* SSL_get_error() is slower, and would see unrelated errors on this thread's queue */
+        if (tls->would_block && SSL_want_read(tls->session))
             break;
         int error = errno;
         record_session_eof(tls, SSL_get_error(tls->session, 0), error);
@@ -554,7 +573,8 @@ ssize_t channel_tls_recv(struct channel *channel, void *to, size_t capacity)
 {
     struct channel_tls *tls = channel->tls;
     bool more = false;
-    size_t got = tls->records ? receive_records(tls, to, capacity, &more) : receive_with_openssl(tls, to, capacity, &more);
+    size_t got =
+        tls->records ? receive_records(tls, to, capacity, &more) : receive_with_openssl(tls, to, capacity, &more);
     tls->may_block = false;
     flush_control_messages(tls);
     channel->more = got > 0 && (more || tls->eof);
@@ -668,15 +688,18 @@ ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, siz
         cursor_advance(&cursor, NULL, 1);
     }
     while (cursor.left > 0 && tls->out_at == tls->out_end) {
-        size_t before = cursor.left, batch = before < BATCH_BYTES + RECORD_BYTES ? before : BATCH_BYTES; /* avoid a short final batch */
+        /* avoid a short final batch */
+        size_t before = cursor.left, batch = before < BATCH_BYTES + RECORD_BYTES ? before : BATCH_BYTES;
         if (!encrypt_batch(tls, &cursor, batch)) {
             if (before == total)
                 return fail_send(tls, ENOMEM);
             cursor.left = before;
             break;
         }
-        if (flush_batch(tls, cursor.left > 0) != 0 && errno != EAGAIN && errno != EWOULDBLOCK && before == total && tls->out_at == 0) {
-            tls->out_end = 0; /* nothing was sent, so discard the batch. After a partial send, the next call fails instead */
+        if (flush_batch(tls, cursor.left > 0) != 0 && errno != EAGAIN && errno != EWOULDBLOCK && before == total &&
+            tls->out_at == 0) {
+            /* nothing was sent, so discard the batch. After a partial send, the next call fails instead */
+            tls->out_end = 0;
             return -1;
         }
     }
@@ -709,7 +732,8 @@ size_t channel_buffer_bytes(const struct channel *channel)
     const struct channel_tls *tls = channel->tls;
     if (!tls)
         return 0;
-    return tls->in_capacity + (tls->session && tls->buffers ? SESSION_READ_BYTES + SESSION_WRITE_BYTES : 0) + (tls->out_end > 0 ? 0 : tls->out_capacity);
+    return tls->in_capacity + (tls->session && tls->buffers ? SESSION_READ_BYTES + SESSION_WRITE_BYTES : 0) +
+           (tls->out_end > 0 ? 0 : tls->out_capacity);
 }
 
 void channel_trim(struct channel *channel)
@@ -756,7 +780,8 @@ void channel_close(struct channel *channel)
 {
     struct channel_tls *tls = channel->tls;
     if (tls) {
-        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets); /* the secrets are still set if the handshake did not complete */
+        /* the secrets are still set if the handshake did not complete */
+        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets);
         records_close(tls->records);
         SSL_free(tls->session);
         free(tls->in);

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A byte stream over a connected, non-blocking socket, with or without TLS. Without TLS, a call costs only one predictable branch more
- *  than the system call.
+/** A byte stream over a connected, non-blocking socket, with or without TLS. Without TLS, a call costs only one
+ *  predictable branch more than the system call.
  *
- *  channel_recv() and channel_send() behave like recv(2) and sendmsg(2), including errno. With TLS there are two differences:
- *  - Data may be buffered although the socket is not readable. A caller that stops reading before EAGAIN must read again while
- *    channel_has_buffered_input().
- *  - Bytes that were not accepted must be passed again, unchanged, at the start of the next call. The last byte may already be encrypted;
- *    it is reported as accepted only once the socket has taken everything, so the caller needs no separate flush.
+ *  channel_recv() and channel_send() behave like recv(2) and sendmsg(2), including errno. With TLS there are two
+ *  differences:
+ *  - Data may be buffered although the socket is not readable. A caller that stops reading before EAGAIN must read
+ *    again while channel_has_buffered_input().
+ *  - Bytes that were not accepted must be passed again, unchanged, at the start of the next call. The last byte may
+ *    already be encrypted; it is reported as accepted only once the socket has taken everything, so the caller needs no
+ *    separate flush.
  *
- *  Bytes that were not accepted never reach the peer, even if the connection breaks, so they may be resent on another connection. */
+ *  Bytes that were not accepted never reach the peer, even if the connection breaks, so they may be resent on another
+ *  connection. */
 #ifndef NET_TLS_CHANNEL_H
 #define NET_TLS_CHANNEL_H
 
@@ -35,7 +38,8 @@ enum channel_step {
     CHANNEL_READY,       /* the handshake is complete and the peer is verified */
     CHANNEL_WANTS_READ,  /* call again when the socket is readable */
     CHANNEL_WANTS_WRITE, /* call again when the socket is writable */
-    CHANNEL_REFUSED,     /* server side only: the handshake is complete, but the peer is rejected; an error can still be sent to it */
+    /* server side only: the handshake is complete, but the peer is rejected; an error can still be sent to it */
+    CHANNEL_REFUSED,
     CHANNEL_FAILED
 };
 
@@ -44,7 +48,8 @@ enum channel_step {
 #define CHANNEL_NO_TLS_TEXT \
     "the client speaks TLS, and this node does not: add the section security to the servers' mcomp.cfg, or remove it from the client's"
 
-/** Returns true if the first message on a plaintext connection is really a TLS ClientHello, whose first byte was misread as a frame length. */
+/** Returns true if the first message on a plaintext connection is really a TLS ClientHello, whose first byte was
+ *  misread as a frame length. */
 static inline bool is_tls_client_hello(const uint8_t *message, size_t bytes)
 {
     return bytes == CHANNEL_TLS_BYTE && message[0] == 3 && message[1] <= 4 && message[4] == 1;
@@ -53,7 +58,8 @@ static inline bool is_tls_client_hello(const uint8_t *message, size_t bytes)
 #define HTTP2_PREFACE "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 #define HTTP2_PREFACE_BYTES (sizeof HTTP2_PREFACE - 1)
 
-/** Returns true if a connection's first bytes are those of HTTP/2. As a native frame they would announce 80 bytes, so a reader still has them all. */
+/** Returns true if a connection's first bytes are those of HTTP/2. As a native frame they would announce 80 bytes, so a
+ *  reader still has them all. */
 static inline bool is_http2_preface(const uint8_t *input, size_t bytes)
 {
     return bytes >= HTTP2_PREFACE_BYTES && memcmp(input, HTTP2_PREFACE, HTTP2_PREFACE_BYTES) == 0;
@@ -70,7 +76,8 @@ MUST_CHECK bool channel_accept(struct channel *channel, struct tls_context *cont
 /** Lets the client choose HTTP/2 by ALPN. Call it between channel_accept() and the handshake. */
 void channel_offer_http2(struct channel *channel);
 
-/** Returns true if the client has chosen HTTP/2 by ALPN. Without TLS, returns true if the unread input begins with the preface, which costs a system call. */
+/** Returns true if the client has chosen HTTP/2 by ALPN. Without TLS, returns true if the unread input begins with the
+ *  preface, which costs a system call. */
 bool channel_is_http2(const struct channel *channel);
 
 #define CHANNEL_ANY_NODE (UINT32_MAX - 1) /* accept any node of the grid as the peer */
@@ -78,10 +85,12 @@ bool channel_is_http2(const struct channel *channel);
 /** Starts TLS as the client. The peer must be `node` of the context's grid. Returns false if out of memory. */
 MUST_CHECK bool channel_connect(struct channel *channel, struct tls_context *context, uint32_t node);
 
-/** Advances the handshake. On REFUSED or FAILED, *err has the reason and a remedy: UNAUTHENTICATED, or UNAVAILABLE if the connection was lost. */
+/** Advances the handshake. On REFUSED or FAILED, *err has the reason and a remedy: UNAUTHENTICATED, or UNAVAILABLE if
+ *  the connection was lost. */
 MUST_CHECK enum channel_step channel_handshake(struct channel *channel, struct err *err);
 
-/** Returns true if mcomp's record layer (records.h) encrypts the data instead of OpenSSL's. Valid after the handshake. */
+/** Returns true if mcomp's record layer (records.h) encrypts the data instead of OpenSSL's. Valid after the
+ *  handshake. */
 bool channel_has_own_records(const struct channel *channel);
 
 /** Returns the peer's identity after the handshake, or NULL without TLS. The channel owns it. */
@@ -116,8 +125,8 @@ static inline ssize_t channel_send(struct channel *channel, const struct iovec *
     return n;
 }
 
-/** Lets the next channel_recv() on a TLS channel block, subject to the socket's O_NONBLOCK and SO_RCVTIMEO. A signal also results in
- *  EAGAIN. Returns false if the channel does not support blocking. */
+/** Lets the next channel_recv() on a TLS channel block, subject to the socket's O_NONBLOCK and SO_RCVTIMEO. A signal
+ *  also results in EAGAIN. Returns false if the channel does not support blocking. */
 bool channel_tls_allow_blocking(struct channel *channel);
 
 /** Returns true if channel_recv() may return buffered input even though the socket is not readable. */
@@ -132,7 +141,8 @@ size_t channel_unsent_bytes(const struct channel *channel);
 /** Returns true if a partial record is buffered, so that the input buffer cannot be freed. */
 bool channel_has_partial_record(const struct channel *channel);
 
-/** Returns the size of the TLS buffers, excluding channel_unsent_bytes(). channel_trim() frees them unless channel_has_partial_record(). */
+/** Returns the size of the TLS buffers, excluding channel_unsent_bytes(). channel_trim() frees them unless
+ *  channel_has_partial_record(). */
 size_t channel_buffer_bytes(const struct channel *channel);
 
 /** Frees the buffers of an idle connection. They are reallocated on next use. */
@@ -141,7 +151,8 @@ void channel_trim(struct channel *channel);
 /** Shuts down the sending side; the peer may still send. Returns 0, or -1 and errno as shutdown(2) does. */
 int channel_shutdown(struct channel *channel);
 
-/** Fills `err` for the last failed call: with the TLS reason if there is one (errno is then just EPROTO), otherwise like err_sys() for `action`. */
+/** Fills `err` for the last failed call: with the TLS reason if there is one (errno is then just EPROTO), otherwise
+ *  like err_sys() for `action`. */
 void channel_describe_error(const struct channel *channel, int error, const char *action, struct err *err);
 
 /** Closes the channel immediately. Does nothing if it is already closed. */

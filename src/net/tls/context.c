@@ -32,10 +32,10 @@ struct file_stamp {
 
 struct tls_context {
     char grid[GRID_NAME_BYTES_MAX + 1];
-    _Atomic uint32_t version;   /* incremented on each reload */
-    pthread_mutex_t lock;       /* guards the fields below */
+    _Atomic uint32_t version; /* incremented on each reload */
+    pthread_mutex_t lock;     /* guards the fields below */
     struct tls_context_files files;
-    SSL_CTX *tls;               /* owned; sessions hold their own references */
+    SSL_CTX *tls; /* owned; sessions hold their own references */
     struct identity self;
     struct file_stamp stamp[FILES];
 };
@@ -72,9 +72,12 @@ static enum mcomp_status check_readable(const struct tls_context_files *files, s
             if (error != ENOENT)
                 return err_path(err, error, file_path(files, i), "cannot read %s, %s", what[i], file_path(files, i));
             err_sys(err, error, "cannot read %s, %s", what[i], file_path(files, i));
-            err_append(err, i == 0 ? ". Copy it from where 'mcomp cert init' made it, or run that first"
-                                   : ". Make it with 'mcomp cert user NAME', and put its two files there, or name them in MCOMP_CERT and MCOMP_KEY. "
-                                     "For a node, run 'mcomp cert node I'");
+            err_append(
+                err,
+                i == 0
+                    ? ". Copy it from where 'mcomp cert init' made it, or run that first"
+                    : ". Make it with 'mcomp cert user NAME', and put its two files there, or name them in MCOMP_CERT and MCOMP_KEY. "
+                      "For a node, run 'mcomp cert node I'");
             return MCOMP_NOT_FOUND;
         }
         close(fd);
@@ -92,23 +95,26 @@ static enum mcomp_status report_bad_file(const char *path, const char *what, str
 {
     unsigned long reason = ERR_peek_last_error();
     ERR_clear_error();
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: %s (%s)", path, what, reason ? ERR_reason_error_string(reason) : "no reason given");
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: %s (%s)", path, what,
+                   reason ? ERR_reason_error_string(reason) : "no reason given");
 }
 
 static enum mcomp_status load_key(SSL_CTX *tls, const char *path, struct err *err)
 {
-    /* OpenSSL immediately rejects a mismatched key of the certificate's type. It accepts a key of another type, which only the explicit
-     * check catches. */
+    /* OpenSSL immediately rejects a mismatched key of the certificate's type. It accepts a key of another type, which
+     * only the explicit check catches. */
     bool is_key = SSL_CTX_use_PrivateKey_file(tls, path, SSL_FILETYPE_PEM) == 1;
     if (is_key && SSL_CTX_check_private_key(tls) == 1)
         return MCOMP_OK;
     if (is_key || ERR_GET_LIB(ERR_peek_last_error()) == ERR_LIB_X509)
-        return report_bad_file(path, "this key belongs to another certificate: copy the two files that were made together", err);
+        return report_bad_file(
+            path, "this key belongs to another certificate: copy the two files that were made together", err);
     return report_bad_file(path, "no private key in PEM form without a passphrase", err);
 }
 
-/** Unless the certificate's file has a chain, OpenSSL would build one from the CA file in each handshake, and send it with its root. That doubles the cost of
- *  a handshake, although a peer has no use for a root that it does not have itself. */
+/** Unless the certificate's file has a chain, OpenSSL would build one from the CA file in each handshake, and send it
+ *  with its root. That doubles the cost of a handshake, although a peer has no use for a root that it does not have
+ *  itself. */
 static void build_chain_once(SSL_CTX *tls)
 {
     STACK_OF(X509) *chain = NULL;
@@ -128,7 +134,8 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
     if (SSL_CTX_load_verify_file(tls, files->ca) != 1)
         return report_bad_file(files->ca, "no CA certificate in PEM form", err);
     if (SSL_CTX_use_certificate_chain_file(tls, files->cert) != 1)
-        return report_bad_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
+        return report_bad_file(files->cert,
+                               "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
     build_chain_once(tls);
     return load_key(tls, files->key, err);
 }
@@ -136,7 +143,8 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
 static void set_options(SSL_CTX *tls, enum config_records records)
 {
     SSL_CTX_set_options(tls, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE |
-                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames carry their length, so a truncated stream is detected without TLS's help */
+                                 /* frames carry their length, so a truncated stream is detected without TLS's help */
+                                 SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     if (records == CONFIG_RECORDS_MCOMP) /* without the keys, OpenSSL handles the records itself */
         SSL_CTX_set_keylog_callback(tls, channel_keylog_cb);
@@ -144,7 +152,8 @@ static void set_options(SSL_CTX *tls, enum config_records records)
     SSL_CTX_set_default_read_buffer_len(tls, SESSION_READ_BYTES);
     SSL_CTX_set_max_cert_list(tls, CHAIN_BYTES_MAX);
     SSL_CTX_set_verify_depth(tls, CHAIN_DEPTH_MAX);
-    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN); /* ca.crt may contain an intermediate CA */
+    /* ca.crt may contain an intermediate CA */
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
 /* ---- revoked certificates ---- */
@@ -152,7 +161,8 @@ static void set_options(SSL_CTX *tls, enum config_records records)
 static pthread_once_t revoked_once = PTHREAD_ONCE_INIT;
 static int revoked_index;
 
-static void free_revoked(void *parent UNUSED, void *text, CRYPTO_EX_DATA *data UNUSED, int index UNUSED, long unused UNUSED, void *unused_too UNUSED)
+static void free_revoked(void *parent UNUSED, void *text, CRYPTO_EX_DATA *data UNUSED, int index UNUSED,
+                         long unused UNUSED, void *unused_too UNUSED)
 {
     free(text);
 }
@@ -180,21 +190,24 @@ enum mcomp_status tls_context_check_revoked(const SSL *session, const struct ide
 }
 
 /** Creates an SSL_CTX from the files, and stores our identity in *self. */
-static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
+static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, const char *grid, SSL_CTX **out,
+                                        struct identity *self, struct err *err)
 {
     SSL_CTX *tls = SSL_CTX_new(TLS_method());
     if (!tls || SSL_CTX_set_min_proto_version(tls, TLS1_3_VERSION) != 1 || SSL_CTX_set_num_tickets(tls, 0) != 1 ||
         SSL_CTX_set_ciphersuites(tls, SUITES) != 1) {
         SSL_CTX_free(tls);
         ERR_clear_error();
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot initialize OpenSSL: out of memory, or its own configuration allows no TLS 1.3");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                       "cannot initialize OpenSSL: out of memory, or its own configuration allows no TLS 1.3");
     }
     set_options(tls, files->records);
     enum mcomp_status code = load_certificates(tls, files, err);
     if (code == MCOMP_OK && certificate_identity(self, SSL_CTX_get0_certificate(tls), err) != MCOMP_OK)
         code = err_wrap(err, MCOMP_INVALID_ARGUMENT, "%s", files->cert);
     else if (code == MCOMP_OK && strcmp(self->grid, grid) != 0)
-        code = err_set(err, MCOMP_INVALID_ARGUMENT, "%s is for grid \"%s\", and this is grid \"%s\": make one with 'mcomp cert' for this grid",
+        code = err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is for grid \"%s\", and this is grid \"%s\": make one with 'mcomp cert' for this grid",
                        files->cert, self->grid, grid);
     if (code == MCOMP_OK && !set_revoked(tls, files->revoked))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
@@ -207,7 +220,8 @@ static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, c
 
 /* ---- setup and teardown ---- */
 
-enum mcomp_status tls_context_open(struct tls_context **out, const struct tls_context_files *files, const char *grid, struct err *err)
+enum mcomp_status tls_context_open(struct tls_context **out, const struct tls_context_files *files, const char *grid,
+                                   struct err *err)
 {
     struct tls_context *context = calloc(1, sizeof *context);
     if (!context)
@@ -223,16 +237,19 @@ enum mcomp_status tls_context_open(struct tls_context **out, const struct tls_co
 }
 
 /** Checks that a reload does not change a node's identity. */
-static enum mcomp_status check_same_node(const struct identity *before, const struct identity *now, const char *cert, struct err *err)
+static enum mcomp_status check_same_node(const struct identity *before, const struct identity *now, const char *cert,
+                                         struct err *err)
 {
     char text[IDENTITY_TEXT_BYTES];
     if (before->role != IDENTITY_NODE || (now->role == IDENTITY_NODE && now->node == before->node))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'", cert,
-                   identity_text(now, text), before->node, before->node);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'",
+                   cert, identity_text(now, text), before->node, before->node);
 }
 
-enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files, struct err *err)
+enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
+                                     struct err *err)
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
@@ -308,7 +325,8 @@ void tls_context_get_identity(struct tls_context *context, struct identity *self
     pthread_mutex_unlock(&context->lock);
 }
 
-enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version, struct err *err)
+enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version,
+                                           struct err *err)
 {
     if (atomic_load_explicit(&context->version, memory_order_relaxed) == *version)
         return MCOMP_OK;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** TLS context: the trusted CA, and this process's certificate and key, loaded from three PEM files.
  *
- *  Only TLS 1.3 is allowed. Both sides present certificates, and sessions are never resumed, so every connection is authenticated afresh. */
+ *  Only TLS 1.3 is allowed. Both sides present certificates, and sessions are never resumed, so every connection is
+ *  authenticated afresh. */
 #ifndef NET_TLS_CONTEXT_H
 #define NET_TLS_CONTEXT_H
 
@@ -9,8 +10,8 @@
 #include "net/tls/identity.h"
 
 struct tls_context_files {
-    char ca[CONFIG_PATH_BYTES];         /* one or more CA certificates */
-    char cert[CONFIG_PATH_BYTES];       /* our certificate, optionally followed by intermediate CAs */
+    char ca[CONFIG_PATH_BYTES];   /* one or more CA certificates */
+    char cert[CONFIG_PATH_BYTES]; /* our certificate, optionally followed by intermediate CAs */
     char key[CONFIG_PATH_BYTES];
     char revoked[CONFIG_REVOKED_BYTES]; /* serial numbers of peer certificates to reject, as in struct config */
     enum config_records records;
@@ -20,20 +21,24 @@ struct tls_context_files {
 struct tls_context;
 
 /** Loads the files, and checks that they match each other and `grid`. Blocks on file I/O.
- *  Owns: on OK the caller calls tls_context_close(), which it may do while channels created from the context are still open.
+ *  Owns: on OK the caller calls tls_context_close(), which it may do while channels created from the context are still
+ *  open.
  *  Errors: those of open(2), INVALID_ARGUMENT, RESOURCE_EXHAUSTED; the message names the file and a remedy. */
-MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, const struct tls_context_files *files, const char *grid, struct err *err);
+MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, const struct tls_context_files *files,
+                                              const char *grid, struct err *err);
 
-/** Reloads the context from `files`. Existing connections are unaffected; new ones use the new certificates. On failure the context is
- *  unchanged.
- *  Errors: those of tls_context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another identity's. */
-MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files, struct err *err);
+/** Reloads the context from `files`. Existing connections are unaffected; new ones use the new certificates. On failure
+ *  the context is unchanged.
+ *  Errors: those of tls_context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another
+ *  identity's. */
+MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
+                                                struct err *err);
 
 /** Reloads the files if any of them has changed. Otherwise costs three stat(2) calls. */
 MUST_CHECK enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err);
 
-/** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads. NULL, the default,
- *  disables TLS. */
+/** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads.
+ *  NULL, the default, disables TLS. */
 void tls_context_set_default(struct tls_context *context);
 struct tls_context *tls_context_get_default(void);
 
@@ -46,12 +51,13 @@ void tls_context_get_files(struct tls_context *context, struct tls_context_files
 /** Copies the identity in our own certificate. */
 void tls_context_get_identity(struct tls_context *context, struct identity *self);
 
-/** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and records which list was checked, so
- *  that further calls cost one load. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version, struct err *err);
+/** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and
+ *  records which list was checked, so that further calls cost one load. Errors: UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer,
+                                                      uint32_t *version, struct err *err);
 
-/** Checks our own certificate's validity period. Errors: UNAUTHENTICATED if it has expired or is not yet valid; the message includes the
- *  current time, since the clock may be wrong. */
+/** Checks our own certificate's validity period. Errors: UNAUTHENTICATED if it has expired or is not yet valid; the
+ *  message includes the current time, since the clock may be wrong. */
 MUST_CHECK enum mcomp_status tls_context_check_dates(struct tls_context *context, struct err *err);
 
 #endif

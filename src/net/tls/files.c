@@ -8,7 +8,8 @@
 
 static enum mcomp_status report_path_too_long(struct err *err)
 {
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes", CONFIG_PATH_BYTES - 1);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes",
+                   CONFIG_PATH_BYTES - 1);
 }
 
 static void copy_settings(struct tls_context_files *files, const struct config *config)
@@ -17,16 +18,19 @@ static void copy_settings(struct tls_context_files *files, const struct config *
     files->records = config->security.records;
 }
 
-enum mcomp_status tls_files_locate_node(struct tls_context_files *files, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status tls_files_locate_node(struct tls_context_files *files, const struct config *config, uint32_t node,
+                                        struct err *err)
 {
     memcpy(files->ca, config->security.ca, sizeof files->ca);
     copy_settings(files, config);
-    if (!config_security_file(config->security.cert, node, files->cert) || !config_security_file(config->security.key, node, files->key))
+    if (!config_security_file(config->security.cert, node, files->cert) ||
+        !config_security_file(config->security.key, node, files->key))
         return report_path_too_long(err);
     return MCOMP_OK;
 }
 
-enum mcomp_status tls_files_open_node(struct tls_context **context, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status tls_files_open_node(struct tls_context **context, const struct config *config, uint32_t node,
+                                      struct err *err)
 {
     struct tls_context_files files;
     struct identity self;
@@ -44,8 +48,9 @@ enum mcomp_status tls_files_open_node(struct tls_context **context, const struct
     char text[IDENTITY_TEXT_BYTES];
     tls_context_close(*context);
     *context = NULL;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'", files.cert,
-                   identity_text(&self, text), node, node);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'",
+                   files.cert, identity_text(&self, text), node, node);
 }
 
 /** Returns an environment variable, or NULL if it is unset or empty. */
@@ -67,25 +72,31 @@ static enum mcomp_status set_default_paths(struct tls_context_files *files, cons
     const char *suffix = base ? "" : "/.config";
     base = base ? base : home;
     if (!base)
-        return err_set(err, MCOMP_NOT_FOUND, "grid \"%s\" wants a certificate, and HOME is not set: name its files by MCOMP_CERT and MCOMP_KEY", grid);
+        return err_set(
+            err, MCOMP_NOT_FOUND,
+            "grid \"%s\" wants a certificate, and HOME is not set: name its files by MCOMP_CERT and MCOMP_KEY", grid);
     size_t cert = (size_t)snprintf(files->cert, sizeof files->cert, "%s%s/mcomp/%s.crt", base, suffix, grid);
     size_t key = (size_t)snprintf(files->key, sizeof files->key, "%s%s/mcomp/%s.key", base, suffix, grid);
     return cert < sizeof files->cert && key < sizeof files->key ? MCOMP_OK : report_path_too_long(err);
 }
 
-enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config, const struct url *url, struct err *err)
+enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config,
+                                        const struct url *url, struct err *err)
 {
     struct tls_context_files files;
     bool given = url && url->cert;
-    const char *cert = given ? url->cert : getenv_nonempty("MCOMP_CERT"), *key = given ? url->key : getenv_nonempty("MCOMP_KEY");
+    const char *cert = given ? url->cert : getenv_nonempty("MCOMP_CERT"),
+               *key = given ? url->key : getenv_nonempty("MCOMP_KEY");
     const char *ca = url && url->ca ? url->ca : getenv_nonempty("MCOMP_CA");
     *context = NULL;
     if (!config->security.on)
         return MCOMP_OK;
     if (!cert != !key)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is set, but %s is not: a certificate and its key belong together", cert ? "MCOMP_CERT" : "MCOMP_KEY",
-                       cert ? "MCOMP_KEY" : "MCOMP_CERT");
-    if (!copy_path(files.ca, ca ? ca : config->security.ca) || (cert && (!copy_path(files.cert, cert) || !copy_path(files.key, key))))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is set, but %s is not: a certificate and its key belong together",
+                       cert ? "MCOMP_CERT" : "MCOMP_KEY", cert ? "MCOMP_KEY" : "MCOMP_CERT");
+    if (!copy_path(files.ca, ca ? ca : config->security.ca) ||
+        (cert && (!copy_path(files.cert, cert) || !copy_path(files.key, key))))
         return report_path_too_long(err);
     copy_settings(&files, config);
     enum mcomp_status code = cert ? MCOMP_OK : set_default_paths(&files, config->grid, err);

@@ -7,15 +7,19 @@
 #include "net/tls/context.h"
 
 /** Fills in the paths that mcomp.cfg specifies for a node. Errors: INVALID_ARGUMENT if a path is too long. */
-MUST_CHECK enum mcomp_status tls_files_locate_node(struct tls_context_files *files, const struct config *config, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status tls_files_locate_node(struct tls_context_files *files, const struct config *config,
+                                                   uint32_t node, struct err *err);
 
 /** Opens the TLS context for a node's daemons. Returns OK with *context NULL if the grid has no `security` section.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if the certificate is not this node's. */
-MUST_CHECK enum mcomp_status tls_files_open_node(struct tls_context **context, const struct config *config, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status tls_files_open_node(struct tls_context **context, const struct config *config,
+                                                 uint32_t node, struct err *err);
 
-/** Like tls_files_open_node(), for a client. Uses the files named in `url` (may be NULL), else MCOMP_CERT and MCOMP_KEY, else GRID.crt and
- *  GRID.key in $XDG_CONFIG_HOME/mcomp or ~/.config/mcomp. The CA file in `url`, or else MCOMP_CA, overrides security.ca.
+/** Like tls_files_open_node(), for a client. Uses the files named in `url` (may be NULL), else MCOMP_CERT and
+ *  MCOMP_KEY, else GRID.crt and GRID.key in $XDG_CONFIG_HOME/mcomp or ~/.config/mcomp. The CA file in `url`, or else
+ *  MCOMP_CA, overrides security.ca.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if only one of MCOMP_CERT and MCOMP_KEY is set. */
-MUST_CHECK enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config, const struct url *url, struct err *err);
+MUST_CHECK enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config,
+                                                   const struct url *url, struct err *err);
 
 #endif

@@ -25,7 +25,8 @@ static bool is_valid_name(struct text_span span)
         return false;
     for (size_t i = 0; i < span.bytes; i++) {
         char c = span.at[i];
-        bool fits = (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-';
+        bool fits = (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' ||
+                    c == '_' || c == '-';
         if (!fits)
             return false;
     }
@@ -47,7 +48,8 @@ static bool parse_node_number(uint32_t *node, struct text_span span)
     return value < GRID_NODES_MAX;
 }
 
-/** Splits *rest at its first slash: *part is the text before it, and *rest the text after it. Returns false if there is no slash. */
+/** Splits *rest at its first slash: *part is the text before it, and *rest the text after it. Returns false if there is
+ *  no slash. */
 static bool split_at_slash(struct text_span *part, struct text_span *rest)
 {
     const char *slash = rest->bytes ? memchr(rest->at, '/', rest->bytes) : NULL;
@@ -90,7 +92,8 @@ enum mcomp_status identity_parse(struct identity *identity, const char *uri, siz
 {
     char peer_cert[TEXT_QUOTE_BYTES];
     *identity = (struct identity){0};
-    if (identity_is_mcomp_uri(uri, bytes) && parse_uri_path(identity, (struct text_span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
+    if (identity_is_mcomp_uri(uri, bytes) &&
+        parse_uri_path(identity, (struct text_span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
         return MCOMP_OK;
     *identity = (struct identity){0};
     text_escape(peer_cert, sizeof peer_cert, uri, bytes);
@@ -100,10 +103,18 @@ enum mcomp_status identity_parse(struct identity *identity, const char *uri, siz
 const char *identity_text(const struct identity *identity, char text[IDENTITY_TEXT_BYTES])
 {
     switch (identity->role) {
-    case IDENTITY_NODE: snprintf(text, IDENTITY_TEXT_BYTES, "node %" PRIu32, identity->node); break;
-    case IDENTITY_ADMIN: snprintf(text, IDENTITY_TEXT_BYTES, "admin %s", identity->name); break;
-    case IDENTITY_USER: snprintf(text, IDENTITY_TEXT_BYTES, "user %s", identity->name); break;
-    case IDENTITY_NONE: text[0] = '\0'; break;
+    case IDENTITY_NODE:
+        snprintf(text, IDENTITY_TEXT_BYTES, "node %" PRIu32, identity->node);
+        break;
+    case IDENTITY_ADMIN:
+        snprintf(text, IDENTITY_TEXT_BYTES, "admin %s", identity->name);
+        break;
+    case IDENTITY_USER:
+        snprintf(text, IDENTITY_TEXT_BYTES, "user %s", identity->name);
+        break;
+    case IDENTITY_NONE:
+        text[0] = '\0';
+        break;
     }
     return text;
 }
@@ -114,7 +125,9 @@ enum mcomp_status identity_check_revoked(const struct identity *identity, const 
     char text[IDENTITY_TEXT_BYTES];
     for (const char *at = revoked; *at; at = strchr(at, ' ') + 1)
         if (strncmp(at, identity->serial, bytes) == 0 && at[bytes] == ' ')
-            return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s was revoked (security.revoked in mcomp.cfg): make a new one with 'mcomp cert'",
-                           identity->serial, identity_text(identity, text));
+            return err_set(
+                err, MCOMP_UNAUTHENTICATED,
+                "the certificate %s of %s was revoked (security.revoked in mcomp.cfg): make a new one with 'mcomp cert'",
+                identity->serial, identity_text(identity, text));
     return MCOMP_OK;
 }

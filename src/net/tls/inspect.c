@@ -17,7 +17,8 @@ static void format_name(const GENERAL_NAME *name, char out[NAME_BYTES])
 {
     *out = 0;
     if (name->type == GEN_DNS)
-        text_show(out, NAME_BYTES, (const char *)ASN1_STRING_get0_data(name->d.dNSName), (size_t)ASN1_STRING_length(name->d.dNSName));
+        text_show(out, NAME_BYTES, (const char *)ASN1_STRING_get0_data(name->d.dNSName),
+                  (size_t)ASN1_STRING_length(name->d.dNSName));
     else if (name->type == GEN_IPADD && ASN1_STRING_length(name->d.iPAddress) == 4)
         inet_ntop(AF_INET, ASN1_STRING_get0_data(name->d.iPAddress), out, NAME_BYTES);
     else if (name->type == GEN_IPADD && ASN1_STRING_length(name->d.iPAddress) == 16)
@@ -50,28 +51,32 @@ static void format_key_type(const X509 *cert, char *out, size_t capacity)
         snprintf(out, capacity, "%s %d", EVP_PKEY_get0_type_name(key), EVP_PKEY_get_bits(key));
 }
 
-/** Verifies the chain for one purpose: as a client if `node` is CERTIFICATE_ANY_PEER, otherwise as that node's server. */
-static enum mcomp_status verify_chain(X509 *cert, STACK_OF(X509) *intermediates, X509_STORE *authorities, const char *grid, uint32_t node, struct err *err)
+/** Verifies the chain for one purpose: as a client if `node` is CERTIFICATE_ANY_PEER, otherwise as that node's
+ *  server. */
+static enum mcomp_status verify_chain(X509 *cert, STACK_OF(X509) * intermediates, X509_STORE *authorities,
+                                      const char *grid, uint32_t node, struct err *err)
 {
     struct peer_policy policy = {.node = node};
     snprintf(policy.self.grid, sizeof policy.self.grid, "%s", grid);
     X509_STORE_CTX *context = X509_STORE_CTX_new();
     int verify_error = X509_V_ERR_OUT_OF_MEM;
     if (context && X509_STORE_CTX_init(context, authorities, cert, intermediates) == 1) {
-        X509_STORE_CTX_set_purpose(context, node == CERTIFICATE_ANY_PEER ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER);
+        X509_STORE_CTX_set_purpose(context,
+                                   node == CERTIFICATE_ANY_PEER ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER);
         X509_STORE_CTX_set_flags(context, X509_V_FLAG_PARTIAL_CHAIN);
         verify_error = X509_verify_cert(context) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(context);
     }
     if (verify_error != X509_V_OK)
-        certificate_describe_error(&policy, cert, context ? X509_STORE_CTX_get_current_cert(context) : cert, verify_error, err);
+        certificate_describe_error(&policy, cert, context ? X509_STORE_CTX_get_current_cert(context) : cert,
+                                   verify_error, err);
     X509_STORE_CTX_free(context);
     ERR_clear_error();
     return verify_error == X509_V_OK ? MCOMP_OK : MCOMP_UNAUTHENTICATED;
 }
 
 /** Checks whether the grid would accept the certificate for the identity that it names. */
-static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path, const char *grid, struct certificate_info *info,
-                                         struct err *err)
+static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path,
+                                         const char *grid, struct certificate_info *info, struct err *err)
 {
     struct peer_policy policy = {.node = CERTIFICATE_ANY_PEER};
     snprintf(policy.self.grid, sizeof policy.self.grid, "%s", grid);
@@ -84,7 +89,8 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
     if (!authorities || X509_STORE_load_file(authorities, ca_path) != 1) {
         X509_STORE_free(authorities);
         ERR_clear_error();
-        return err_set(err, MCOMP_UNAUTHENTICATED, "%s has no CA certificate: copy it from where 'mcomp cert init' made it", ca_path);
+        return err_set(err, MCOMP_UNAUTHENTICATED,
+                       "%s has no CA certificate: copy it from where 'mcomp cert init' made it", ca_path);
     }
     code = verify_chain(cert, intermediates, authorities, grid, CERTIFICATE_ANY_PEER, err);
     if (code == MCOMP_OK && info->identity.role == IDENTITY_NODE)
@@ -93,7 +99,8 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
     return code == MCOMP_OK ? certificate_check_identity(&policy, &info->identity, err) : code;
 }
 
-enum mcomp_status certificate_inspect(const char *path, const char *ca_path, const char *grid, struct certificate_info *info, struct err *err)
+enum mcomp_status certificate_inspect(const char *path, const char *ca_path, const char *grid,
+                                      struct certificate_info *info, struct err *err)
 {
     X509 *cert = NULL;
     STACK_OF(X509) *intermediates = NULL;

@@ -9,22 +9,26 @@
 
 /* ---- context.c ---- */
 
-/** Size of OpenSSL's read buffer: two full records. Kept small because OpenSSL moves the remaining data to the front before each record. */
+/** Size of OpenSSL's read buffer: two full records. Kept small because OpenSSL moves the remaining data to the front
+ *  before each record. */
 #define SESSION_READ_BYTES (2u * 16406u + 16u)
 
 /** Creates a session with the current certificates, and stores our identity in *self. Returns NULL if out of memory. */
 SSL *tls_context_new_session(struct tls_context *context, struct identity *self);
 
 /** Checks the peer's certificate against security.revoked. Errors: UNAUTHENTICATED if it is listed. */
-MUST_CHECK enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity, struct err *err);
+MUST_CHECK enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity,
+                                                       struct err *err);
 
 /* ---- channel.c ---- */
 
 /** Callback for SSL_CTX_set_keylog_callback(): stores the traffic secrets in the session's channel. */
 void channel_keylog_cb(const SSL *session, const char *line);
 
-/** Callback for SSL_CTX_set_alpn_select_cb(): chooses h2 if the session's channel offers it, and otherwise no protocol. */
-int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list, unsigned bytes, void *arg);
+/** Callback for SSL_CTX_set_alpn_select_cb(): chooses h2 if the session's channel offers it, and otherwise no
+ *  protocol. */
+int channel_alpn_cb(SSL *session, const unsigned char **chosen, unsigned char *chosen_bytes, const unsigned char *list,
+                    unsigned bytes, void *arg);
 
 /* ---- certificate.c ---- */
 
@@ -40,11 +44,13 @@ struct peer_policy {
 MUST_CHECK enum mcomp_status certificate_identity(struct identity *identity, const X509 *cert, struct err *err);
 
 /** Checks that the identity belongs to the expected grid and node. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity, struct err *err);
+MUST_CHECK enum mcomp_status certificate_check_identity(const struct peer_policy *policy,
+                                                        const struct identity *identity, struct err *err);
 
-/** Turns an OpenSSL verification error (X509_V_ERR_…) into a readable message. `peer_cert` is the peer's certificate, and `cert` the one that
- *  failed, which may be a CA's. Either may be NULL. */
-void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert, int verify_error, struct err *err);
+/** Turns an OpenSSL verification error (X509_V_ERR_…) into a readable message. `peer_cert` is the peer's certificate,
+ *  and `cert` the one that failed, which may be a CA's. Either may be NULL. */
+void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert,
+                                int verify_error, struct err *err);
 
 /** Formats the serial number as in struct identity. */
 void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX + 1]);
@@ -53,16 +59,17 @@ void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX
 int64_t certificate_time_to_unix(const ASN1_TIME *at);
 
 /** Checks that the current time is within the certificate's validity period. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status certificate_check_dates(const struct peer_policy *policy, const X509 *cert, struct err *err);
+MUST_CHECK enum mcomp_status certificate_check_dates(const struct peer_policy *policy, const X509 *cert,
+                                                     struct err *err);
 
 /* ---- issue.c ---- */
 
 /** Opens a file as a BIO. Owns: on OK the caller calls BIO_free(). Errors: those of open(2). */
 MUST_CHECK enum mcomp_status certificate_open_file(const char *path, BIO **out, struct err *err);
 
-/** Reads the first certificate of a PEM file, and the remaining ones into *others unless that is NULL. Owns: the caller frees both, even on
- *  failure; they may be NULL.
+/** Reads the first certificate of a PEM file, and the remaining ones into *others unless that is NULL. Owns: the caller
+ *  frees both, even on failure; they may be NULL.
  *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate. */
-MUST_CHECK enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) **others, struct err *err);
+MUST_CHECK enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) * *others, struct err *err);
 
 #endif

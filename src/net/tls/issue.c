@@ -16,9 +16,9 @@
 #include "base/file_permissions.h"
 #include "net/tls/internal.h"
 
-#define SERIAL_BYTES 16u      /* length of a serial number; they are random, so no registry of them is needed */
+#define SERIAL_BYTES 16u /* length of a serial number; they are random, so no registry of them is needed */
 #define DAY_S 86400
-#define BACKDATE_S (-DAY_S)    /* backdate certificates by a day, to tolerate clock skew */
+#define BACKDATE_S (-DAY_S) /* backdate certificates by a day, to tolerate clock skew */
 
 struct issuer {
     X509 *cert;    /* owned */
@@ -29,7 +29,8 @@ static enum mcomp_status report_openssl_error(const char *action, struct err *er
 {
     unsigned long reason = ERR_peek_last_error();
     ERR_clear_error();
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot %s: %s", action, reason ? ERR_reason_error_string(reason) : "out of memory");
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot %s: %s", action,
+                   reason ? ERR_reason_error_string(reason) : "out of memory");
 }
 
 /* ---- PEM ---- */
@@ -47,7 +48,8 @@ static bool encode_pem(X509 *cert, EVP_PKEY *key, struct pem_buffer *pem)
 {
     BIO *out = BIO_new(BIO_s_secmem());
     char *text = NULL;
-    bool done = out && (cert ? PEM_write_bio_X509(out, cert) : PEM_write_bio_PKCS8PrivateKey(out, key, NULL, NULL, 0, NULL, NULL));
+    bool done = out && (cert ? PEM_write_bio_X509(out, cert)
+                             : PEM_write_bio_PKCS8PrivateKey(out, key, NULL, NULL, 0, NULL, NULL));
     long bytes = done ? BIO_get_mem_data(out, &text) : 0;
     pem->text = bytes > 0 ? malloc((size_t)bytes + 1) : NULL;
     if (pem->text) {
@@ -71,7 +73,7 @@ enum mcomp_status certificate_open_file(const char *path, BIO **out, struct err 
     return report_openssl_error("read a file", err);
 }
 
-enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) **others, struct err *err)
+enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) * *others, struct err *err)
 {
     BIO *in;
     enum mcomp_status code = certificate_open_file(path, &in, err);
@@ -109,7 +111,8 @@ static bool set_dates(X509 *cert, uint32_t days, const X509 *authority)
 {
     time_t now = time(NULL);
     const ASN1_TIME *last = authority ? X509_get0_notAfter(authority) : NULL;
-    if (!ASN1_TIME_adj(X509_getm_notBefore(cert), now, 0, BACKDATE_S) || !ASN1_TIME_adj(X509_getm_notAfter(cert), now, (int)days, 0))
+    if (!ASN1_TIME_adj(X509_getm_notBefore(cert), now, 0, BACKDATE_S) ||
+        !ASN1_TIME_adj(X509_getm_notAfter(cert), now, (int)days, 0))
         return false;
     return !last || ASN1_TIME_compare(X509_get0_notAfter(cert), last) <= 0 || X509_set1_notAfter(cert, last);
 }
@@ -133,7 +136,8 @@ static bool add_extension(X509 *cert, X509 *issuer, int kind, const char *value)
 static bool sign_certificate(X509 *cert, EVP_PKEY *key)
 {
     int digest = NID_undef;
-    bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef; /* Ed25519 has a built-in digest */
+    /* Ed25519 has a built-in digest */
+    bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef;
     return X509_sign(cert, key, none ? NULL : EVP_sha256()) > 0;
 }
 
@@ -141,14 +145,16 @@ static bool sign_certificate(X509 *cert, EVP_PKEY *key)
 static X509 *create_certificate(EVP_PKEY *key, uint32_t days, const X509 *authority)
 {
     X509 *cert = X509_new();
-    if (cert && X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) && set_dates(cert, days, authority) && X509_set_pubkey(cert, key) == 1)
+    if (cert && X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) && set_dates(cert, days, authority) &&
+        X509_set_pubkey(cert, key) == 1)
         return cert;
     X509_free(cert);
     return NULL;
 }
 
 /** Encodes the certificate and key as PEM if `done` is true. Always frees both; either may be NULL. */
-static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, struct pem_buffer *cert_pem, struct pem_buffer *key_pem, struct err *err)
+static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, struct pem_buffer *cert_pem,
+                                         struct pem_buffer *key_pem, struct err *err)
 {
     *cert_pem = *key_pem = (struct pem_buffer){0};
     done = done && encode_pem(cert, NULL, cert_pem) && encode_pem(NULL, key, key_pem);
@@ -161,14 +167,16 @@ static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, s
     return report_openssl_error("make a certificate", err);
 }
 
-enum mcomp_status issue_ca_certificate(const char *grid, uint32_t days, struct pem_buffer *cert_pem, struct pem_buffer *key_pem, struct err *err)
+enum mcomp_status issue_ca_certificate(const char *grid, uint32_t days, struct pem_buffer *cert_pem,
+                                       struct pem_buffer *key_pem, struct err *err)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *cert = key ? create_certificate(key, days, NULL) : NULL;
-    bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") && X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
+    bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") &&
+                X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
                 add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE") &&
-                add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") && add_extension(cert, cert, NID_subject_key_identifier, "hash") &&
-                sign_certificate(cert, key);
+                add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+                add_extension(cert, cert, NID_subject_key_identifier, "hash") && sign_certificate(cert, key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
@@ -183,7 +191,8 @@ static bool add_alt_name(GENERAL_NAMES *names, int kind, const char *text, size_
     ASN1_IA5STRING *string = address ? NULL : ASN1_IA5STRING_new();
     GENERAL_NAME *name = GENERAL_NAME_new();
     ERR_clear_error(); /* a2i_IPADDRESS() leaves an error if the text is not an address */
-    if (!name || (!address && (!string || !ASN1_STRING_set(string, copy, (int)bytes))) || !sk_GENERAL_NAME_push(names, name)) {
+    if (!name || (!address && (!string || !ASN1_STRING_set(string, copy, (int)bytes))) ||
+        !sk_GENERAL_NAME_push(names, name)) {
         ASN1_OCTET_STRING_free(address);
         ASN1_IA5STRING_free(string);
         GENERAL_NAME_free(name);
@@ -223,8 +232,11 @@ static enum mcomp_status check_hosts(const char *hosts, struct err *err)
     for (const char *host = hosts; host;) {
         size_t bytes = strspn(host, allowed);
         if (bytes == 0 || bytes > 253 || (host[bytes] && host[bytes] != ','))
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%.80s\" is not a list of host names or addresses: write them separated by commas only, such as "
-                           "node0.example,10.0.0.1", hosts);
+            return err_set(
+                err, MCOMP_INVALID_ARGUMENT,
+                "\"%.80s\" is not a list of host names or addresses: write them separated by commas only, such as "
+                "node0.example,10.0.0.1",
+                hosts);
         host = host[bytes] ? host + bytes + 1 : NULL;
     }
     return MCOMP_OK;
@@ -235,12 +247,13 @@ static enum mcomp_status check_ca_not_expired(const struct issuer *issuer, struc
 {
     if (X509_cmp_current_time(X509_get0_notAfter(issuer->cert)) >= 0)
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "the CA certificate has expired: run 'mcomp cert renew ca', and copy its new certificate "
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "the CA certificate has expired: run 'mcomp cert renew ca', and copy its new certificate "
                    "to all machines");
 }
 
-enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct pem_buffer *cert_pem, struct pem_buffer *key_pem,
-                            struct err *err)
+enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec,
+                                    struct pem_buffer *cert_pem, struct pem_buffer *key_pem, struct err *err)
 {
     enum mcomp_status code = check_hosts(spec->hosts, err);
     if (code == MCOMP_OK)
@@ -251,13 +264,16 @@ enum mcomp_status issue_certificate(const struct issuer *issuer, const struct ce
     bool node = spec->identity.role == IDENTITY_NODE;
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *cert = key ? create_certificate(key, spec->days, issuer->cert) : NULL;
-    bool done = cert && set_name(X509_get_subject_name(cert), spec->identity.grid, node ? identity_text(&spec->identity, common) : spec->identity.name) &&
+    bool done = cert &&
+                set_name(X509_get_subject_name(cert), spec->identity.grid,
+                         node ? identity_text(&spec->identity, common) : spec->identity.name) &&
                 X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 &&
                 add_extension(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
                 add_extension(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
                 add_extension(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
                 add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") &&
-                add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") && add_alt_names(cert, spec) && sign_certificate(cert, issuer->key);
+                add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") && add_alt_names(cert, spec) &&
+                sign_certificate(cert, issuer->key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
@@ -279,10 +295,12 @@ static enum mcomp_status find_cert(struct issuer *issuer, const char *cert_path,
     BIO_free(in);
     ERR_clear_error();
     if (!issuer->cert)
-        return any ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the key of %s: copy the two files that were made together", key_path, cert_path)
+        return any ? err_set(err, MCOMP_INVALID_ARGUMENT,
+                             "%s is not the key of %s: copy the two files that were made together", key_path, cert_path)
                    : err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no certificate in PEM form", cert_path);
     if (X509_check_ca(issuer->cert) == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a CA certificate: 'mcomp cert init' creates one", cert_path);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a CA certificate: 'mcomp cert init' creates one",
+                       cert_path);
     return MCOMP_OK;
 }
 
@@ -300,7 +318,8 @@ enum mcomp_status issuer_open(struct issuer **out, const char *cert_path, const 
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     } else if (!issuer->key) {
         ERR_clear_error();
-        code = err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no private key in PEM form, or one with another passphrase", key_path);
+        code = err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no private key in PEM form, or one with another passphrase",
+                       key_path);
     } else {
         code = find_cert(issuer, cert_path, key_path, err);
     }
@@ -330,7 +349,8 @@ static bool drop_extension(X509 *cert, int kind)
     return at >= 0;
 }
 
-enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct pem_buffer *cert_pem, struct err *err)
+enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days,
+                                struct pem_buffer *cert_pem, struct err *err)
 {
     X509 *cert = NULL;
     *cert_pem = (struct pem_buffer){0};
@@ -341,7 +361,8 @@ enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_pat
     if (X509_verify(cert, issuer->key) != 1) {
         ERR_clear_error();
         X509_free(cert);
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s was not issued by this authority: make a new certificate instead", old_path);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s was not issued by this authority: make a new certificate instead", old_path);
     }
     code = is_ca ? MCOMP_OK : check_ca_not_expired(issuer, err);
     if (code != MCOMP_OK) {
@@ -349,7 +370,8 @@ enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_pat
         return code;
     }
     bool done = set_serial(cert) && set_dates(cert, days, is_ca ? NULL : issuer->cert) &&
-                (!drop_extension(cert, NID_authority_key_identifier) || is_ca || add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
+                (!drop_extension(cert, NID_authority_key_identifier) || is_ca ||
+                 add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
                 sign_certificate(cert, issuer->key) && encode_pem(cert, NULL, cert_pem);
     X509_free(cert);
     return done ? MCOMP_OK : report_openssl_error("make a certificate", err);

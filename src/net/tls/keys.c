@@ -21,8 +21,8 @@ void keys_parse_keylog_line(struct traffic_secrets *secrets, const char *line)
     static const char client[] = "CLIENT_TRAFFIC_SECRET_0 ", server[] = "SERVER_TRAFFIC_SECRET_0 ";
     const char *hex = strrchr(line, ' '); /* the secret follows the label and the client random */
     struct traffic_secret *secret = strncmp(line, client, sizeof client - 1) == 0   ? &secrets->client
-                                 : strncmp(line, server, sizeof server - 1) == 0 ? &secrets->server
-                                                                                 : NULL;
+                                    : strncmp(line, server, sizeof server - 1) == 0 ? &secrets->server
+                                                                                    : NULL;
     if (!secret || !hex)
         return;
     size_t count = strlen(++hex) / 2;
@@ -51,13 +51,15 @@ static bool hkdf_expand_label(const struct traffic_keys *keys, const char *label
     return ok;
 }
 
-/** Derives the key and IV from the secret. On failure the cipher is reset, so that the old key is never used with a repeated nonce. */
+/** Derives the key and IV from the secret. On failure the cipher is reset, so that the old key is never used with a
+ *  repeated nonce. */
 static bool derive_key(struct traffic_keys *keys)
 {
     uint8_t key[EVP_MAX_KEY_LENGTH];
     keys->records = 0;
     bool ok = hkdf_expand_label(keys, "key", key, (size_t)EVP_CIPHER_CTX_get_key_length(keys->cipher)) &&
-              hkdf_expand_label(keys, "iv", keys->iv, sizeof keys->iv) && EVP_CipherInit_ex2(keys->cipher, NULL, key, NULL, -1, NULL) == 1;
+              hkdf_expand_label(keys, "iv", keys->iv, sizeof keys->iv) &&
+              EVP_CipherInit_ex2(keys->cipher, NULL, key, NULL, -1, NULL) == 1;
     OPENSSL_cleanse(key, sizeof key);
     if (!ok)
         EVP_CIPHER_CTX_reset(keys->cipher);
@@ -79,7 +81,9 @@ bool keys_open(struct traffic_keys *keys, const SSL_CIPHER *cipher, const struct
     keys->digest = SSL_CIPHER_get_handshake_digest(cipher);
     keys->secret = *secret; /* copy directly, to leave no secret on the stack */
     return keys->cipher && keys->digest && secret->count == (size_t)EVP_MD_get_size(keys->digest) &&
-           EVP_CipherInit_ex2(keys->cipher, EVP_get_cipherbynid(SSL_CIPHER_get_cipher_nid(cipher)), NULL, NULL, sealing, NULL) == 1 && derive_key(keys);
+           EVP_CipherInit_ex2(keys->cipher, EVP_get_cipherbynid(SSL_CIPHER_get_cipher_nid(cipher)), NULL, NULL, sealing,
+                              NULL) == 1 &&
+           derive_key(keys);
 }
 
 bool keys_update(struct traffic_keys *keys)
@@ -110,10 +114,12 @@ static bool start_record(struct traffic_keys *keys, const uint8_t *header, size_
     for (unsigned i = 0; i < 8; i++)
         nonce[KEYS_NONCE_BYTES - 1 - i] ^= (uint8_t)(keys->records >> 8 * i);
     keys->records++;
-    return EVP_CipherInit_ex2(keys->cipher, NULL, NULL, nonce, -1, NULL) == 1 && EVP_CipherUpdate(keys->cipher, NULL, &n, header, (int)header_bytes) == 1;
+    return EVP_CipherInit_ex2(keys->cipher, NULL, NULL, nonce, -1, NULL) == 1 &&
+           EVP_CipherUpdate(keys->cipher, NULL, &n, header, (int)header_bytes) == 1;
 }
 
-bool keys_seal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t last, uint8_t *to)
+bool keys_seal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count,
+               uint8_t last, uint8_t *to)
 {
     int n;
     if (count <= SHORT_BYTES && from != to)
@@ -124,20 +130,24 @@ bool keys_seal(struct traffic_keys *keys, const uint8_t *header, size_t header_b
         to[count] = last;
         if (EVP_EncryptUpdate(keys->cipher, to, &n, to, (int)count + 1) != 1)
             return false;
-    } else if (EVP_EncryptUpdate(keys->cipher, to, &n, from, (int)count) != 1 || EVP_EncryptUpdate(keys->cipher, to + count, &n, &last, 1) != 1) {
+    } else if (EVP_EncryptUpdate(keys->cipher, to, &n, from, (int)count) != 1 ||
+               EVP_EncryptUpdate(keys->cipher, to + count, &n, &last, 1) != 1) {
         return false;
     }
     return EVP_EncryptFinal_ex(keys->cipher, to + count + 1, &n) == 1 &&
            EVP_CIPHER_CTX_ctrl(keys->cipher, EVP_CTRL_AEAD_GET_TAG, KEYS_TAG_BYTES, to + count + 1) == 1;
 }
 
-bool keys_unseal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t *to)
+bool keys_unseal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from,
+                 size_t count, uint8_t *to)
 {
     uint8_t tag[KEYS_TAG_BYTES];
     int n;
     memcpy(tag, from + count, sizeof tag);
-    if (start_record(keys, header, header_bytes) && EVP_CIPHER_CTX_ctrl(keys->cipher, EVP_CTRL_AEAD_SET_TAG, sizeof tag, tag) == 1 &&
-        EVP_DecryptUpdate(keys->cipher, to, &n, from, (int)count) == 1 && EVP_DecryptFinal_ex(keys->cipher, to + count, &n) == 1)
+    if (start_record(keys, header, header_bytes) &&
+        EVP_CIPHER_CTX_ctrl(keys->cipher, EVP_CTRL_AEAD_SET_TAG, sizeof tag, tag) == 1 &&
+        EVP_DecryptUpdate(keys->cipher, to, &n, from, (int)count) == 1 &&
+        EVP_DecryptFinal_ex(keys->cipher, to + count, &n) == 1)
         return true;
     memset(to, 0, count);
     return false;

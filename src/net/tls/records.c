@@ -16,7 +16,8 @@ enum { NEW_SESSION_TICKET = 4, KEY_UPDATE = 24 };              /* post-handshake
 struct record_layer *records_open(const SSL *session, const struct traffic_secrets *secrets, bool accepted)
 {
     const SSL_CIPHER *cipher = SSL_get_current_cipher(session);
-    bool limits_fragments = SSL_SESSION_get_max_fragment_length(SSL_get0_session(session)) != TLSEXT_max_fragment_length_DISABLED;
+    bool limits_fragments =
+        SSL_SESSION_get_max_fragment_length(SSL_get0_session(session)) != TLSEXT_max_fragment_length_DISABLED;
     if (SSL_version(session) != TLS1_3_VERSION || !keys_supports_cipher(cipher) || limits_fragments)
         return NULL;
     struct record_layer *records = calloc(1, sizeof *records);
@@ -96,8 +97,8 @@ static enum record_kind handle_alert(struct record_layer *records, const uint8_t
     return fail_with_alert(records, at[1]);
 }
 
-/** Handles a KeyUpdate by switching to the peer's next key. The message must be the last in its record, since anything after it would still
- *  use the old key. */
+/** Handles a KeyUpdate by switching to the peer's next key. The message must be the last in its record, since anything
+ *  after it would still use the old key. */
 static enum record_kind handle_key_update(struct record_layer *records, uint8_t update_requested, bool last)
 {
     if (!last)
@@ -142,7 +143,8 @@ static enum record_kind handle_messages(struct record_layer *records, const uint
     return result;
 }
 
-static enum record_kind dispatch_record(struct record_layer *records, uint8_t kind, const uint8_t *at, size_t bytes, size_t *data)
+static enum record_kind dispatch_record(struct record_layer *records, uint8_t kind, const uint8_t *at, size_t bytes,
+                                        size_t *data)
 {
     bool in_message = records->message_bytes > 0 || records->skip > 0;
     if (kind == KIND_HANDSHAKE)
@@ -157,7 +159,8 @@ static enum record_kind dispatch_record(struct record_layer *records, uint8_t ki
     return bytes ? RECORD_DATA : RECORD_CONTROL;
 }
 
-enum record_kind records_unseal(struct record_layer *records, const uint8_t *at, size_t bytes, uint8_t *to, size_t *data)
+enum record_kind records_unseal(struct record_layer *records, const uint8_t *at, size_t bytes, uint8_t *to,
+                                size_t *data)
 {
     *data = 0;
     if (at[0] != KIND_DATA)
@@ -177,5 +180,7 @@ enum record_kind records_unseal(struct record_layer *records, const uint8_t *at,
         return fail_with_alert(records, SSL_AD_RECORD_OVERFLOW);
     enum record_kind result = dispatch_record(records, to[count], to, count, data);
     records->idle = result == RECORD_DATA ? 0 : records->idle + 1;
-    return result == RECORD_CONTROL && records->idle > RECORD_IDLE_MAX ? fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE) : result;
+    return result == RECORD_CONTROL && records->idle > RECORD_IDLE_MAX
+               ? fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE)
+               : result;
 }

@@ -5,7 +5,8 @@
 
 #include "net/tls/identity.h"
 
-/** Returns a nonzero hash of the role and name, independent of the certificate. It is cryptographic, so users cannot choose names that collide. */
+/** Returns a nonzero hash of the role and name, independent of the certificate. It is cryptographic, so users cannot
+ *  choose names that collide. */
 uint64_t identity_tag(const struct identity *identity);
 
 #endif

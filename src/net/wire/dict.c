@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Hand-written client codec for dictionary messages. A get or put is a single round trip like a plain read, so it avoids generated code too. */
+/** Hand-written client codec for dictionary messages. A get or put is a single round trip like a plain read, so it
+ *  avoids generated code too. */
 #include "net/wire/dict.h"
 
 #include <string.h>
@@ -18,14 +19,16 @@
 
 /* ---- writing ---- */
 
-/** Like varint_put(), but faster for the values below 2^28 that nearly all fields have. Always writes at least eight bytes. */
+/** Like varint_put(), but faster for the values below 2^28 that nearly all fields have. Always writes at least eight
+ *  bytes. */
 static ALWAYS_INLINE uint8_t *put_varint(uint8_t *out, uint64_t value)
 {
     if (value < 0x80) {
         le64_put(out, value);
         return out + 1;
     }
-    uint32_t word = (uint32_t)(value + (value & ~UINT64_C(0x7f))); /* each addition opens a gap for the next continuation bit */
+    /* each addition opens a gap for the next continuation bit */
+    uint32_t word = (uint32_t)(value + (value & ~UINT64_C(0x7f)));
     if (value < 1u << 14) {
         le64_put(out, word | 0x80u);
         return out + 2;
@@ -112,7 +115,8 @@ static ALWAYS_INLINE uint8_t *put_value_message(uint8_t *out, const struct wire_
     uint8_t *begin = skip_length(out, value->bytes + 2);
     if (value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL)
         return length_fill(out, begin, put_number_field(begin, WIRE_VALUE_INTEGER, value), 0);
-    return fill_length(out, begin, put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
+    return fill_length(out, begin,
+                       put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
 }
 
 static ALWAYS_INLINE uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
@@ -147,14 +151,16 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
     case WIRE_STEP_PUT_KEEP_EXPIRY:
         *end = TAG_BYTES_2;
         end = field_put(put_value_message(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
-        end = field_put(end, TAG_VARINT_4, step->if_absent || (step->has_version && step->version == 0)); /* nodes ignore an if_version of 0 */
+        /* nodes ignore an if_version of 0 */
+        end = field_put(end, TAG_VARINT_4, step->if_absent || (step->has_version && step->version == 0));
         end = field_put(end, WIRE_TAG_VARINT(5), step->if_present);
         end = field_put(end, WIRE_TAG_VARINT(6), step->version);
         end = field_put(end, WIRE_TAG_VARINT(7), step->want_before);
         break;
     case WIRE_STEP_REMOVE:
     case WIRE_STEP_CHECK:
-        end = field_put(field_put(end, TAG_VARINT_2, step->version), TAG_VARINT_3, step->kind == WIRE_STEP_REMOVE && step->want_before);
+        end = field_put(field_put(end, TAG_VARINT_2, step->version), TAG_VARINT_3,
+                        step->kind == WIRE_STEP_REMOVE && step->want_before);
         break;
     case WIRE_STEP_ADD:
     case WIRE_STEP_ADD_IF_PRESENT:
@@ -202,7 +208,8 @@ static ALWAYS_INLINE uint8_t *put_lane_message(uint8_t *out, const struct lane_i
     return end;
 }
 
-uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step, size_t bytes, uint32_t wait_ms)
+uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step,
+                       size_t bytes, uint32_t wait_ms)
 {
     size_t items = (bytes < 0x80 ? 2 : 1 + varint_size(bytes)) + bytes, rest = bytes + field_size(wait_ms);
     uint8_t *frame = skip_length(out, ENVELOPE_BYTES + LANE_BYTES + 2 + items);
@@ -257,7 +264,8 @@ struct decoded_field {
     struct field_cursor inner; /* contents of a length-delimited field */
 };
 
-/** Reads the next field. Returns false at the end of the message (in->at == in->end) or if it is malformed (in->at != in->end). */
+/** Reads the next field. Returns false at the end of the message (in->at == in->end) or if it is malformed (in->at !=
+ *  in->end). */
 static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct decoded_field *field)
 {
     uint64_t tag = 0;
@@ -296,8 +304,9 @@ static bool decode_value(struct field_cursor in, struct wire_value *value)
     while (next_field(&in, &field)) {
         if (field.number < WIRE_VALUE_DATA || field.number > WIRE_VALUE_LIMITED_UNTIL)
             continue;
-        *value = (struct wire_value){
-            .type = (enum wire_value_type)field.number, .data = field.inner.at, .bytes = (size_t)(field.inner.end - field.inner.at)};
+        *value = (struct wire_value){.type = (enum wire_value_type)field.number,
+                                     .data = field.inner.at,
+                                     .bytes = (size_t)(field.inner.end - field.inner.at)};
         if (value->type == WIRE_VALUE_INTEGER)
             value->integer = (int64_t)((field.value >> 1) ^ (field.value & 1 ? UINT64_MAX : 0));
         else if (value->type == WIRE_VALUE_REAL)
@@ -437,7 +446,8 @@ uint8_t *wire_job_step_put(uint8_t *out, const struct wire_part *part, const str
         break;
     case WIRE_JOB_KEEP:
     case WIRE_JOB_DONE:
-        end = field_put(field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token), TAG_VARINT_3, step->lease_ms);
+        end = field_put(field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token), TAG_VARINT_3,
+                        step->lease_ms);
         break;
     case WIRE_JOB_RETRY:
         end = field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token);
@@ -447,7 +457,8 @@ uint8_t *wire_job_step_put(uint8_t *out, const struct wire_part *part, const str
         break;
     case WIRE_JOB_CANCEL:
         *end = TAG_VARINT_1; /* a oneof field is written even if it is 0 */
-        end = step->text_bytes > 0 ? put_bytes_field(end, TAG_BYTES_2, step->text, step->text_bytes) : varint_put(end + 1, step->number);
+        end = step->text_bytes > 0 ? put_bytes_field(end, TAG_BYTES_2, step->text, step->text_bytes)
+                                   : varint_put(end + 1, step->number);
         break;
     }
     return length_fill(out, begin, end, 0);
@@ -459,13 +470,26 @@ static bool decode_job(struct field_cursor in, struct wire_job *job)
     bool ok = true;
     while (ok && next_field(&in, &field)) {
         switch (field.number) {
-        case 1: job->number = field.value; break;
-        case 2: job->token = field.value; break;
-        case 3: job->attempts = (uint32_t)field.value; break;
-        case 4: ok = job->has_value = field.inner.at && decode_value(field.inner, &job->value); break;
-        case 5: job->phase = (uint32_t)field.value; break;
-        case 6: job->due_ms = field.value; break;
-        default: break;
+        case 1:
+            job->number = field.value;
+            break;
+        case 2:
+            job->token = field.value;
+            break;
+        case 3:
+            job->attempts = (uint32_t)field.value;
+            break;
+        case 4:
+            ok = job->has_value = field.inner.at && decode_value(field.inner, &job->value);
+            break;
+        case 5:
+            job->phase = (uint32_t)field.value;
+            break;
+        case 6:
+            job->due_ms = field.value;
+            break;
+        default:
+            break;
         }
     }
     return ok && in.at == in.end;
@@ -479,11 +503,20 @@ bool wire_decode_job_result(const uint8_t *message, size_t bytes, struct wire_jo
     *result = (struct wire_job_result){0};
     while (ok && next_field(&in, &field)) {
         switch (field.number) {
-        case 1: result->found = field.value != 0; break;
-        case 6: result->number = field.value; break;
-        case 7: ok = result->job_count++ > 0 || decode_job(field.inner, &result->job); break;
-        case 8: result->next_period_ms = field.value; break;
-        default: break;
+        case 1:
+            result->found = field.value != 0;
+            break;
+        case 6:
+            result->number = field.value;
+            break;
+        case 7:
+            ok = result->job_count++ > 0 || decode_job(field.inner, &result->job);
+            break;
+        case 8:
+            result->next_period_ms = field.value;
+            break;
+        default:
+            break;
         }
     }
     return ok && in.at == in.end;

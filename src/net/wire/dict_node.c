@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Hand-written server codec for the most frequent dictionary and job requests, in canonical encoding, and for their results. It yields the same
- *  structs as the generated decoder, which accounted for a third of a node's time per put. */
+/** Hand-written server codec for the most frequent dictionary and job requests, in canonical encoding, and for their
+ *  results. It yields the same structs as the generated decoder, which accounted for a third of a node's time per
+ *  put. */
 #include <string.h>
 
 #include "base/le.h"
@@ -29,7 +30,8 @@ static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryDat
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* read-only; points into the frame */
+    /* read-only; points into the frame */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at};
     return true;
 }
 
@@ -53,7 +55,8 @@ static bool decode_part(struct field_cursor *in, Mcomp__V1__Part *part)
     struct field_cursor inner = {0};
     *part = (Mcomp__V1__Part)MCOMP__V1__PART__INIT;
     return take_bytes(in, TAG_BYTES_1, &inner) && inner.at && take_varint(&inner, TAG_VARINT_1, &part->address) &&
-           take_varint(&inner, TAG_VARINT_2, &part->length) && decode_fixed64(&inner, TAG_FIXED64(3), &part->id) && inner.at == inner.end;
+           take_varint(&inner, TAG_VARINT_2, &part->length) && decode_fixed64(&inner, TAG_FIXED64(3), &part->id) &&
+           inner.at == inner.end;
 }
 
 static bool decode_value(Mcomp__V1__Value *value, struct field_cursor in)
@@ -89,8 +92,8 @@ static bool decode_put(Mcomp__V1__DictPut *put, Mcomp__V1__Value *value, struct 
     struct field_cursor inner = {0};
     *put = (Mcomp__V1__DictPut)MCOMP__V1__DICT_PUT__INIT;
     put->value = value;
-    if (!decode_blob(&in, TAG_BYTES_1, &put->key) || !take_bytes(&in, TAG_BYTES_2, &inner) || !decode_value(value, inner) ||
-        !take_varint(&in, TAG_VARINT_3, &put->expire_ms))
+    if (!decode_blob(&in, TAG_BYTES_1, &put->key) || !take_bytes(&in, TAG_BYTES_2, &inner) ||
+        !decode_value(value, inner) || !take_varint(&in, TAG_VARINT_3, &put->expire_ms))
         return false;
     if (cursor_is_at(&in, TAG_VARINT_4) || cursor_is_at(&in, WIRE_TAG_VARINT(5))) {
         put->only_case = (Mcomp__V1__DictPut__OnlyCase)(*in.at >> 3);
@@ -104,7 +107,8 @@ static bool decode_add(Mcomp__V1__DictAdd *add, struct field_cursor in)
 {
     uint64_t number = 0;
     *add = (Mcomp__V1__DictAdd)MCOMP__V1__DICT_ADD__INIT;
-    if (!decode_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) || !take_varint(&in, TAG_VARINT_2, &number))
+    if (!decode_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) ||
+        !take_varint(&in, TAG_VARINT_2, &number))
         return false;
     add->delta_case = MCOMP__V1__DICT_ADD__DELTA_INTEGER;
     add->integer = zigzag_decode(number);
@@ -124,7 +128,8 @@ static bool decode_job_put(Mcomp__V1__JobPut *put, Mcomp__V1__Value *value, stru
     struct field_cursor inner = {0};
     *put = (Mcomp__V1__JobPut)MCOMP__V1__JOB_PUT__INIT;
     put->value = value;
-    return take_bytes(&in, TAG_BYTES_1, &inner) && decode_value(value, inner) && take_varint(&in, TAG_VARINT_2, &put->delay_ms) && in.at == in.end;
+    return take_bytes(&in, TAG_BYTES_1, &inner) && decode_value(value, inner) &&
+           take_varint(&in, TAG_VARINT_2, &put->delay_ms) && in.at == in.end;
 }
 
 static bool decode_job_take(Mcomp__V1__JobTake *take, struct field_cursor in)
@@ -143,7 +148,8 @@ static bool decode_job_keep(Mcomp__V1__JobKeep *keep, struct field_cursor in)
 static bool decode_job_done(Mcomp__V1__JobDone *done, struct field_cursor in)
 {
     *done = (Mcomp__V1__JobDone)MCOMP__V1__JOB_DONE__INIT;
-    return take_varint(&in, TAG_VARINT_1, &done->number) && take_varint(&in, TAG_VARINT_2, &done->token) && in.at == in.end;
+    return take_varint(&in, TAG_VARINT_1, &done->number) && take_varint(&in, TAG_VARINT_2, &done->token) &&
+           in.at == in.end;
 }
 
 /** Storage for all the messages of a single-step Execute, in one allocation. */
@@ -169,8 +175,9 @@ static bool decode_id(Mcomp__V1__TransactionId *id, struct field_cursor in)
 {
     uint64_t session = 0, number = 0;
     *id = (Mcomp__V1__TransactionId)MCOMP__V1__TRANSACTION_ID__INIT;
-    bool ok = take_varint(&in, TAG_VARINT_1, &session) && take_varint(&in, TAG_VARINT_2, &number) && decode_fixed64(&in, TAG_FIXED64(3), &id->generation) &&
-                take_varint(&in, TAG_VARINT_4, &id->sequence) && in.at == in.end && session <= UINT32_MAX && number <= UINT32_MAX;
+    bool ok = take_varint(&in, TAG_VARINT_1, &session) && take_varint(&in, TAG_VARINT_2, &number) &&
+              decode_fixed64(&in, TAG_FIXED64(3), &id->generation) && take_varint(&in, TAG_VARINT_4, &id->sequence) &&
+              in.at == in.end && session <= UINT32_MAX && number <= UINT32_MAX;
     id->session = (uint32_t)session;
     id->lane = (uint32_t)number;
     return ok;
@@ -189,13 +196,20 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     all->step.step_case = (Mcomp__V1__Step__StepCase)(tag >> 3);
     all->step.dict_put = &all->put; /* all kinds of steps share a union, in both structs */
     switch (tag) {
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_PUT): return decode_put(&all->put, &all->value, inner);
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ADD): return decode_add(&all->add, inner);
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_PUT): return decode_job_put(&all->job_put, &all->value, inner);
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_TAKE): return decode_job_take(&all->job_take, inner);
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_KEEP): return decode_job_keep(&all->job_keep, inner);
-    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_DONE): return decode_job_done(&all->job_done, inner);
-    default: return false;
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_PUT):
+        return decode_put(&all->put, &all->value, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ADD):
+        return decode_add(&all->add, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_PUT):
+        return decode_job_put(&all->job_put, &all->value, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_TAKE):
+        return decode_job_take(&all->job_take, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_KEEP):
+        return decode_job_keep(&all->job_keep, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_DONE):
+        return decode_job_done(&all->job_done, inner);
+    default:
+        return false;
     }
 }
 
@@ -204,8 +218,9 @@ static Mcomp__V1__Request *decode_steps(struct field_cursor in, struct arena *ar
     struct step_request *all = arena_alloc(arena, sizeof *all);
     struct field_cursor id = {0}, items = {0}, step = {0};
     uint32_t wait_ms = 0;
-    if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) || !decode_uint32(&in, TAG_VARINT_3, &wait_ms) ||
-        in.at != in.end || !take_bytes(&items, TAG_BYTES_5, &step) || !step.at || items.at != items.end)
+    if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) ||
+        !decode_uint32(&in, TAG_VARINT_3, &wait_ms) || in.at != in.end || !take_bytes(&items, TAG_BYTES_5, &step) ||
+        !step.at || items.at != items.end)
         return NULL;
     all->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
     all->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
@@ -235,11 +250,14 @@ static Mcomp__V1__Request *decode_get(struct field_cursor in, struct arena *aren
     all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_GET;
     all->request.dict_get = &all->get;
     all->get.part = &all->part;
-    return decode_part(&in, &all->part) && decode_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end ? &all->request : NULL;
+    return decode_part(&in, &all->part) && decode_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end
+               ? &all->request
+               : NULL;
 }
 
 /** Completes a decoded request on the structure in `part`. */
-static void set_request(struct wire_request *request, enum wire_op op, Mcomp__V1__Request *full, const Mcomp__V1__Part *part)
+static void set_request(struct wire_request *request, enum wire_op op, Mcomp__V1__Request *full,
+                        const Mcomp__V1__Part *part)
 {
     full->id = request->id;
     full->timeout_ms = request->timeout_ms;
@@ -255,7 +273,8 @@ bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor 
     Mcomp__V1__Request *full = low == TAG_DICT_GET_LOW ? decode_get(in, arena) : decode_steps(in, arena);
     if (!full)
         return false;
-    const Mcomp__V1__Part *part = low == TAG_DICT_GET_LOW ? full->dict_get->part : full->execute_steps->items->steps[0]->part;
+    const Mcomp__V1__Part *part =
+        low == TAG_DICT_GET_LOW ? full->dict_get->part : full->execute_steps->items->steps[0]->part;
     set_request(request, low == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS, full, part);
     return true;
 }
@@ -293,8 +312,8 @@ static bool decode_items(struct field_cursor in, struct arena *arena, Mcomp__V1_
         Mcomp__V1__DictItem *item = put->items[i] = &storage[i].item;
         *item = (Mcomp__V1__DictItem)MCOMP__V1__DICT_ITEM__INIT;
         item->value = &storage[i].value;
-        if (!take_bytes(&in, TAG_BYTES_2, &fields) || !decode_blob(&fields, TAG_BYTES_1, &item->key) || !take_bytes(&fields, TAG_BYTES_2, &value) ||
-            fields.at != fields.end || !decode_value(item->value, value))
+        if (!take_bytes(&in, TAG_BYTES_2, &fields) || !decode_blob(&fields, TAG_BYTES_1, &item->key) ||
+            !take_bytes(&fields, TAG_BYTES_2, &value) || fields.at != fields.end || !decode_value(item->value, value))
             return false;
     }
     return put->items && take_varint(&in, TAG_VARINT_3, &put->expire_ms) && in.at == in.end;
@@ -311,8 +330,8 @@ bool dict_decode_batch(struct wire_request *request, uint8_t low, struct field_c
     } *all = arena_alloc(arena, sizeof *all);
     if (!all)
         return false;
-    *all = (struct batch_request){MCOMP__V1__REQUEST__INIT, MCOMP__V1__PART__INIT, MCOMP__V1__DICT_GET_MANY__INIT, MCOMP__V1__DICT_PUT_MANY__INIT,
-                                  MCOMP__V1__DICT_REMOVE_MANY__INIT};
+    *all = (struct batch_request){MCOMP__V1__REQUEST__INIT, MCOMP__V1__PART__INIT, MCOMP__V1__DICT_GET_MANY__INIT,
+                                  MCOMP__V1__DICT_PUT_MANY__INIT, MCOMP__V1__DICT_REMOVE_MANY__INIT};
     all->get.part = all->put.part = all->remove.part = &all->part;
     bool is_decoded = decode_part(&in, &all->part);
     if (low == TAG_GET_MANY_LOW) {
@@ -378,7 +397,8 @@ static uint8_t *put_value(uint8_t *out, const Mcomp__V1__Value *value)
 
 uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result)
 {
-    uint8_t *begin = out + 1, *end = field_put(field_put(begin, TAG_VARINT_1, (uint64_t)result->found), TAG_VARINT_2, result->version);
+    uint8_t *begin = out + 1,
+            *end = field_put(field_put(begin, TAG_VARINT_1, (uint64_t)result->found), TAG_VARINT_2, result->version);
     end = field_put(end, WIRE_TAG_VARINT(6), result->number);
     if (result->sum) {
         *end++ = TAG_BYTES_4;
@@ -391,11 +411,14 @@ uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result)
 uint8_t *wire_put_take_record(uint8_t *out, const Mcomp__V1__Job *job)
 {
     const Mcomp__V1__Value *value = job->value;
-    bool is_number = value->value_case == MCOMP__V1__VALUE__VALUE_INTEGER || value->value_case == MCOMP__V1__VALUE__VALUE_REAL;
-    size_t data_bytes = is_number ? 0 : value->data.len, width = varint_size(data_bytes + 24); /* a guess; length_fill() corrects it */
+    bool is_number =
+        value->value_case == MCOMP__V1__VALUE__VALUE_INTEGER || value->value_case == MCOMP__V1__VALUE__VALUE_REAL;
+    /* a guess; length_fill() corrects it */
+    size_t data_bytes = is_number ? 0 : value->data.len, width = varint_size(data_bytes + 24);
     uint8_t *result = out + width, *fields = result + 1 + width;
     *result = TAG_BYTES_7;
-    uint8_t *end = field_put(field_put(field_put(fields, TAG_VARINT_1, job->number), TAG_VARINT_2, job->token), TAG_VARINT_3, job->attempts);
+    uint8_t *end = field_put(field_put(field_put(fields, TAG_VARINT_1, job->number), TAG_VARINT_2, job->token),
+                             TAG_VARINT_3, job->attempts);
     *end++ = TAG_BYTES_4;
     uint8_t *inner = end + varint_size(data_bytes);
     end = length_fill(end, inner, put_value(inner, value), 0);
@@ -405,7 +428,8 @@ uint8_t *wire_put_take_record(uint8_t *out, const Mcomp__V1__Job *job)
 
 uint8_t *wire_put_dict_get_result(uint8_t *out, uint64_t id, const Mcomp__V1__DictEntry *entry)
 {
-    bool has_bytes = entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_INTEGER && entry->value->value_case != MCOMP__V1__VALUE__VALUE_REAL &&
+    bool has_bytes = entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_INTEGER &&
+                     entry->value->value_case != MCOMP__V1__VALUE__VALUE_REAL &&
                      entry->value->value_case != MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL;
     size_t width = varint_size(has_bytes ? entry->value->data.len : 0);
     uint8_t *frame = out + width, *end = put_ok_header(frame, id);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Inline decoders for the usual responses to gets and steps, for the client's receive loop.
  *
- *  They accept only the canonical encoding, and agree with wire.h and dict.h on everything that they accept. They check bounds after reading, so
- *  WIRE_RESPONSE_PADDING_BYTES after the input must be readable. */
+ *  They accept only the canonical encoding, and agree with wire.h and dict.h on everything that they accept. They check
+ *  bounds after reading, so WIRE_RESPONSE_PADDING_BYTES after the input must be readable. */
 #ifndef NET_WIRE_DICT_RESPONSE_H
 #define NET_WIRE_DICT_RESPONSE_H
 
@@ -11,7 +11,8 @@
 
 #define WIRE_RESPONSE_PADDING_BYTES 16u
 
-/** Decodes a length of one or two bytes, and returns the position after it. A longer one yields a length that exceeds every buffer. */
+/** Decodes a length of one or two bytes, and returns the position after it. A longer one yields a length that exceeds
+ *  every buffer. */
 static ALWAYS_INLINE const uint8_t *wire_short_length(const uint8_t *at, ptrdiff_t *length)
 {
     *length = at[0];
@@ -29,10 +30,12 @@ struct wire_usual_response {
 };
 
 /** Decodes the frame that starts at `at`. Returns false if it is another response, or extends beyond `limit`. */
-static ALWAYS_INLINE bool wire_decode_usual_response(const uint8_t *at, const uint8_t *limit, struct wire_usual_response *response)
+static ALWAYS_INLINE bool wire_decode_usual_response(const uint8_t *at, const uint8_t *limit,
+                                                     struct wire_usual_response *response)
 {
     const uint32_t ok = TAG_STATUS | STATUS_OK_ON_WIRE << 8;
-    const uint32_t committed = TAG_VARINT_1 | MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED << 8 | TAG_BYTES_7 << 16;
+    const uint32_t committed =
+        TAG_VARINT_1 | MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED << 8 | TAG_BYTES_7 << 16;
     ptrdiff_t length;
     at = wire_short_length(at, &length);
     if (length > limit - at)
@@ -46,7 +49,8 @@ static ALWAYS_INLINE bool wire_decode_usual_response(const uint8_t *at, const ui
         return false;
     if (header == (ok | TAG_DICT_GET_LOW << 16 | TAG_DICT_GET_HIGH << 24)) {
         response->request = WIRE_OP_DICT_GET;
-    } else if (header == (ok | TAG_TXN_RESULT_LOW << 16 | TAG_TXN_HIGH << 24) && (le32_get(at) & 0xffffffu) == committed) {
+    } else if (header == (ok | TAG_TXN_RESULT_LOW << 16 | TAG_TXN_HIGH << 24) &&
+               (le32_get(at) & 0xffffffu) == committed) {
         response->request = WIRE_OP_EXECUTE_STEPS;
         at = wire_short_length(at + 3, &length);
     } else {
@@ -57,10 +61,12 @@ static ALWAYS_INLINE bool wire_decode_usual_response(const uint8_t *at, const ui
     return length == end - at;
 }
 
-/* The next two functions return the position after the field. That is NULL for an unusual encoding, and otherwise at most `end`. */
+/* The next two functions return the position after the field. That is NULL for an unusual encoding, and otherwise at
+ * most `end`. */
 
 /** Decodes an optional varint field. */
-static ALWAYS_INLINE const uint8_t *wire_usual_varint(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
+static ALWAYS_INLINE const uint8_t *wire_usual_varint(const uint8_t *at, const uint8_t *end, uint8_t tag,
+                                                      uint64_t *value)
 {
     if (at == end || *at != tag)
         return at;
@@ -84,7 +90,8 @@ static ALWAYS_INLINE const uint8_t *wire_usual_value(const uint8_t *at, const ui
         value->integer = (int64_t)(zigzag >> 1 ^ -(zigzag & 1));
         return at == end ? end : NULL;
     }
-    if (tag != WIRE_TAG_BYTES(WIRE_VALUE_DATA) && tag != WIRE_TAG_BYTES(WIRE_VALUE_TEXT) && tag != WIRE_TAG_BYTES(WIRE_VALUE_JSON))
+    if (tag != WIRE_TAG_BYTES(WIRE_VALUE_DATA) && tag != WIRE_TAG_BYTES(WIRE_VALUE_TEXT) &&
+        tag != WIRE_TAG_BYTES(WIRE_VALUE_JSON))
         return NULL;
     value->data = wire_short_length(at, &length);
     value->bytes = (size_t)length;
@@ -92,7 +99,8 @@ static ALWAYS_INLINE const uint8_t *wire_usual_value(const uint8_t *at, const ui
 }
 
 /** Like wire_decode_dict_get_result(), which the caller must try if this returns false. */
-static ALWAYS_INLINE bool wire_decode_usual_get_result(const uint8_t *at, const uint8_t *end, struct wire_dict_result *result)
+static ALWAYS_INLINE bool wire_decode_usual_get_result(const uint8_t *at, const uint8_t *end,
+                                                       struct wire_dict_result *result)
 {
     ptrdiff_t length;
     *result = (struct wire_dict_result){.found = at != end};
@@ -102,11 +110,14 @@ static ALWAYS_INLINE bool wire_decode_usual_get_result(const uint8_t *at, const 
         return false;
     at = wire_short_length(at + 1, &length);
     return length == end - at && *at == TAG_BYTES_2 && (at = wire_usual_value(at + 1, end, &result->value)) &&
-           (at = wire_usual_varint(at, end, TAG_VARINT_3, &result->version)) && wire_usual_varint(at, end, TAG_VARINT_4, &result->left_ms) == end;
+           (at = wire_usual_varint(at, end, TAG_VARINT_3, &result->version)) &&
+           wire_usual_varint(at, end, TAG_VARINT_4, &result->left_ms) == end;
 }
 
-/** Like wire_decode_step_result(), which the caller must try if this returns false. Handles the results of puts, adds and appends. */
-static ALWAYS_INLINE bool wire_decode_usual_step_result(const uint8_t *at, const uint8_t *end, struct wire_dict_result *result)
+/** Like wire_decode_step_result(), which the caller must try if this returns false. Handles the results of puts, adds
+ *  and appends. */
+static ALWAYS_INLINE bool wire_decode_usual_step_result(const uint8_t *at, const uint8_t *end,
+                                                        struct wire_dict_result *result)
 {
     *result = (struct wire_dict_result){.found = end - at >= 2 && at[0] == TAG_VARINT_1 && at[1] == 1};
     at = wire_usual_varint(result->found ? at + 2 : at, end, TAG_VARINT_2, &result->stored_version);

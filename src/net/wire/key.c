@@ -15,8 +15,8 @@
 
 /* ---- requests: each parser returns the next position, or NULL for an unsupported encoding ---- */
 
-/** Parses the one- or two-byte length of a length-delimited field, and returns the start of its contents. A longer length is parsed as one that no
- *  message can hold. */
+/** Parses the one- or two-byte length of a length-delimited field, and returns the start of its contents. A longer
+ *  length is parsed as one that no message can hold. */
 static ALWAYS_INLINE const uint8_t *parse_length(const uint8_t *at, ptrdiff_t *length)
 {
     *length = at[0];
@@ -26,7 +26,8 @@ static ALWAYS_INLINE const uint8_t *parse_length(const uint8_t *at, ptrdiff_t *l
     return at + 2;
 }
 
-/** Parses the length of a field. Returns the start of its contents and sets *inner to their end, which is at most `end`. */
+/** Parses the length of a field. Returns the start of its contents and sets *inner to their end, which is at most
+ *  `end`. */
 static ALWAYS_INLINE const uint8_t *enter_field(const uint8_t *at, const uint8_t *end, const uint8_t **inner)
 {
     ptrdiff_t length;
@@ -52,7 +53,8 @@ static ALWAYS_INLINE const uint8_t *parse_varint(const uint8_t *at, uint64_t *va
 }
 
 /** Parses an optional varint field. */
-static ALWAYS_INLINE const uint8_t *parse_optional_varint(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
+static ALWAYS_INLINE const uint8_t *parse_optional_varint(const uint8_t *at, const uint8_t *end, uint8_t tag,
+                                                          uint64_t *value)
 {
     return at < end && *at == tag ? parse_varint(at + 1, value) : at;
 }
@@ -62,8 +64,10 @@ static ALWAYS_INLINE const uint8_t *parse_part(const uint8_t *at, const uint8_t 
 {
     const uint8_t *inner;
     *part = (struct wire_part){0};
-    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) || !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &part->address)) ||
-        !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &part->length)) || *at != TAG_FIXED64(3) || at + 1 + FIXED64_BYTES != inner)
+    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) ||
+        !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &part->address)) ||
+        !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &part->length)) || *at != TAG_FIXED64(3) ||
+        at + 1 + FIXED64_BYTES != inner)
         return NULL;
     part->id = le64_get(at + 1);
     return inner;
@@ -74,7 +78,8 @@ static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, const uint8_t 
     const uint8_t *inner;
     uint64_t session = 0, number = 0;
     lane->sequence = 0;
-    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) || !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &session)) ||
+    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) ||
+        !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &session)) ||
         !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &number)) || *at != TAG_FIXED64(3))
         return NULL;
     lane->generation = le64_get(at + 1);
@@ -84,7 +89,8 @@ static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, const uint8_t 
     return at == inner && session <= UINT32_MAX && number <= UINT32_MAX ? at : NULL;
 }
 
-static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key_request *key)
+static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *end, uint8_t tag,
+                                              struct wire_key_request *key)
 {
     const uint8_t *inner;
     if (*at != tag || !(at = enter_field(at + 1, end, &inner)))
@@ -106,7 +112,8 @@ static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire
 }
 
 /** Parses a Value in the field with tag `field`, and returns the position after it. */
-static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key_request *key)
+static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t *end, uint8_t field,
+                                                struct wire_key_request *key)
 {
     const uint8_t *inner;
     if (*at != field || !(at = enter_field(at + 1, end, &inner)) || at == inner)
@@ -136,8 +143,8 @@ static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t
 
 static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key_request *key)
 {
-    if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) || *at != TAG_BYTES_5 ||
-        !(at = enter_last_field(at + 1, end)) || !(at = parse_part(at, end, &key->part)))
+    if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) ||
+        *at != TAG_BYTES_5 || !(at = enter_last_field(at + 1, end)) || !(at = parse_part(at, end, &key->part)))
         return false;
     uint8_t tag = *at;
     key->expire_ms = 0;
@@ -146,8 +153,8 @@ static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, stru
         key->key_bytes = 0;
         return (at = enter_last_field(at + 1, end)) && parse_value(at, end, TAG_BYTES_1, key) == end;
     }
-    if ((tag != WIRE_TAG_BYTES(WIRE_STEP_PUT) && tag != WIRE_TAG_BYTES(WIRE_STEP_ADD)) || !(at = enter_last_field(at + 1, end)) ||
-        !(at = parse_key(at, end, TAG_BYTES_1, key)))
+    if ((tag != WIRE_TAG_BYTES(WIRE_STEP_PUT) && tag != WIRE_TAG_BYTES(WIRE_STEP_ADD)) ||
+        !(at = enter_last_field(at + 1, end)) || !(at = parse_key(at, end, TAG_BYTES_1, key)))
         return false;
     if (tag == WIRE_TAG_BYTES(WIRE_STEP_PUT)) {
         key->kind = WIRE_STEP_PUT;
@@ -173,18 +180,21 @@ HOT_PATH bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, s
     if (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH)
         return parse_step(at, end, key);
     key->kind = WIRE_STEP_GET;
-    return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = parse_part(at, end, &key->part)) && parse_key(at, end, TAG_BYTES_2, key) == end;
+    return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = parse_part(at, end, &key->part)) &&
+           parse_key(at, end, TAG_BYTES_2, key) == end;
 }
 
 /** Parses the fields of a JobPut, JobTake, JobKeep, JobDone or JobRetry, and returns the position after them. */
-static ALWAYS_INLINE const uint8_t *parse_job_fields(const uint8_t *at, const uint8_t *end, struct wire_job_request *job)
+static ALWAYS_INLINE const uint8_t *parse_job_fields(const uint8_t *at, const uint8_t *end,
+                                                     struct wire_job_request *job)
 {
     uint64_t refund_attempt = 0;
     if (job->kind == WIRE_JOB_PUT && !(at = parse_value(at, end, TAG_BYTES_1, &job->common)))
         return NULL;
     if (job->kind == WIRE_JOB_PUT || job->kind == WIRE_JOB_TAKE)
         return parse_optional_varint(at, end, TAG_VARINT_2, &job->after_ms);
-    if (!(at = parse_optional_varint(at, end, TAG_VARINT_1, &job->number)) || !(at = parse_optional_varint(at, end, TAG_VARINT_2, &job->token)))
+    if (!(at = parse_optional_varint(at, end, TAG_VARINT_1, &job->number)) ||
+        !(at = parse_optional_varint(at, end, TAG_VARINT_2, &job->token)))
         return NULL;
     if (job->kind != WIRE_JOB_DONE)
         at = parse_optional_varint(at, end, TAG_VARINT_3, &job->after_ms);
@@ -202,13 +212,16 @@ bool wire_decode_job_request(const uint8_t *body, const uint8_t *end, struct wir
     job->common.id_bytes = (uint32_t)(at - body);
     job->number = job->token = job->after_ms = job->wait_ms = 0;
     job->refund_attempt = false;
-    if ((*at == TAG_TIMEOUT && !(at = skip_varint(at + 1))) || at[0] != TAG_EXECUTE_STEPS_LOW || at[1] != TAG_EXECUTE_STEPS_HIGH ||
-        !(at = enter_last_field(at + 2, end)) || !(at = parse_lane(at, end, &job->common.lane)) || *at != TAG_BYTES_2 ||
-        !(at = enter_field(at + 1, end, &items_end)) || parse_optional_varint(items_end, end, TAG_VARINT_3, &job->wait_ms) != end || *at != TAG_BYTES_5 ||
+    if ((*at == TAG_TIMEOUT && !(at = skip_varint(at + 1))) || at[0] != TAG_EXECUTE_STEPS_LOW ||
+        at[1] != TAG_EXECUTE_STEPS_HIGH || !(at = enter_last_field(at + 2, end)) ||
+        !(at = parse_lane(at, end, &job->common.lane)) || *at != TAG_BYTES_2 ||
+        !(at = enter_field(at + 1, end, &items_end)) ||
+        parse_optional_varint(items_end, end, TAG_VARINT_3, &job->wait_ms) != end || *at != TAG_BYTES_5 ||
         !(at = enter_last_field(at + 1, items_end)) || !(at = parse_part(at, items_end, &job->common.part)))
         return false;
     unsigned field = *at >> 3;
-    if (field < WIRE_JOB_PUT || field > WIRE_JOB_RETRY || *at != WIRE_TAG_BYTES(field) || !(at = enter_last_field(at + 1, items_end)))
+    if (field < WIRE_JOB_PUT || field > WIRE_JOB_RETRY || *at != WIRE_TAG_BYTES(field) ||
+        !(at = enter_last_field(at + 1, items_end)))
         return false;
     job->kind = (enum wire_job_step_kind)field;
     return parse_job_fields(at, items_end, job) == items_end;
@@ -254,7 +267,8 @@ static ALWAYS_INLINE uint8_t *begin_short_field(uint8_t *out, uint8_t tag, uint3
     return put_short_length(out + 1, bytes);
 }
 
-/** Like field_put(), but without a loop, which is faster for large numbers such as versions. May zero up to seven bytes after the field. */
+/** Like field_put(), but without a loop, which is faster for large numbers such as versions. May zero up to seven bytes
+ *  after the field. */
 static ALWAYS_INLINE uint8_t *put_large_field(uint8_t *out, uint8_t tag, uint64_t value)
 {
     if (value - 1 >= (UINT64_C(1) << 56) - 1)
@@ -303,11 +317,14 @@ static inline uint8_t *put_value_message(uint8_t *out, enum wire_value_type type
     return out + bytes;
 }
 
-HOT_PATH uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found)
+HOT_PATH uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes,
+                                        const struct wire_dict_entry *found)
 {
-    bool is_bytes = found && (found->type == WIRE_VALUE_DATA || found->type == WIRE_VALUE_TEXT || found->type == WIRE_VALUE_JSON);
+    bool is_bytes =
+        found && (found->type == WIRE_VALUE_DATA || found->type == WIRE_VALUE_TEXT || found->type == WIRE_VALUE_JSON);
     uint32_t value = is_bytes ? short_field_size(found->bytes) : found ? value_size(found) : 0;
-    uint32_t entry = found ? short_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
+    uint32_t entry =
+        found ? short_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
     uint32_t result = found ? short_field_size(entry) : 0;
     out = put_response_header(put_short_length(out, id_bytes + 3 + short_field_size(result)), id, id_bytes);
     *out = TAG_DICT_GET_LOW;
@@ -319,7 +336,8 @@ HOT_PATH uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_
     return field_put(put_large_field(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
 }
 
-#define BATCH_LENGTH_BYTES 2u /* Space left for each length of a batch's response. The entries are moved if a length needs more or less. */
+/* Space left for each length of a batch's response. The entries are moved if a length needs more or less. */
+#define BATCH_LENGTH_BYTES 2u
 
 /** Returns the size of the fields `id` and `status`, and of the result's tag. */
 static size_t batch_envelope_size(uint64_t id)
@@ -336,8 +354,10 @@ uint8_t *wire_put_batch_entry(uint8_t *out, const struct wire_dict_entry *found)
 {
     if (!found)
         return length_put(out, TAG_BYTES_1, 0);
-    uint32_t value = value_size(found), entry = delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms));
-    out = put_value_message(length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value), found->type, found->bytes, found->data);
+    uint32_t value = value_size(found),
+             entry = delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms));
+    out = put_value_message(length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value), found->type,
+                            found->bytes, found->data);
     return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
 }
 
@@ -353,7 +373,8 @@ uint8_t *wire_end_get_many(uint8_t *out, uint64_t id, uint8_t *end)
     return length_put(out + 1, TAG_DICT_GET_HIGH, bytes) + bytes;
 }
 
-HOT_PATH void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum)
+HOT_PATH void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version,
+                                  enum wire_value_type type, const uint8_t *sum)
 {
     memset(record, 0, WIRE_KEY_RECORD_BYTES);
     uint8_t *end = put_large_field(field_put(record + 1, TAG_VARINT_1, found), TAG_VARINT_2, version);
@@ -372,10 +393,12 @@ void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t numb
     *record = (uint8_t)(field_put(record + 1, WIRE_TAG_VARINT(6), number) - record - 1);
 }
 
-uint8_t *wire_put_step_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES])
+uint8_t *wire_put_step_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes,
+                                const uint8_t record[WIRE_KEY_RECORD_BYTES])
 {
     uint8_t bytes = *record, *end = put_response_header(out + 1, id, id_bytes);
-    const uint8_t header[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4), TAG_VARINT_1, COMMITTED, TAG_BYTES_7};
+    const uint8_t header[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4),
+                              TAG_VARINT_1,       COMMITTED,    TAG_BYTES_7};
     memcpy(end, header, sizeof header);
     memcpy(end + sizeof header, record, WIRE_KEY_RECORD_BYTES);
     end += sizeof header + 1 + bytes;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Hand-written codec for Take and Release in canonical encoding, and for their results. It yields the same structs as the generated decoder. */
+/** Hand-written codec for Take and Release in canonical encoding, and for their results. It yields the same structs as
+ *  the generated decoder. */
 #include "net/wire/lock.h"
 
 #include <string.h>
@@ -37,7 +38,8 @@ static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryDat
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* read-only; points into the frame */
+    /* read-only; points into the frame */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at};
     return true;
 }
 
@@ -61,12 +63,14 @@ static bool decode_string(struct field_cursor *in, uint8_t tag, char **value, st
 static bool decode_take(Mcomp__V1__Take *take, struct field_cursor in, struct arena *arena)
 {
     uint64_t shared = 0, detached = 0;
-    bool ok = take_varint(&in, TAG_VARINT_1, &take->address) && decode_blob(&in, TAG_BYTES_2, &take->owner) &&
-                take_varint(&in, TAG_VARINT_3, &take->ticket) && take_varint(&in, TAG_VARINT_4, &shared) &&
-                decode_uint32(&in, WIRE_TAG_VARINT(5), &take->wait_ms) && decode_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
-                decode_string(&in, WIRE_TAG_BYTES(7), &take->name, arena) && take_varint(&in, WIRE_TAG_VARINT(8), &take->value) &&
-                decode_fixed64(&in, TAG_FIXED64(9), &take->memory) && take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us) &&
-                take_varint(&in, WIRE_TAG_VARINT(11), &detached);
+    bool ok =
+        take_varint(&in, TAG_VARINT_1, &take->address) && decode_blob(&in, TAG_BYTES_2, &take->owner) &&
+        take_varint(&in, TAG_VARINT_3, &take->ticket) && take_varint(&in, TAG_VARINT_4, &shared) &&
+        decode_uint32(&in, WIRE_TAG_VARINT(5), &take->wait_ms) &&
+        decode_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
+        decode_string(&in, WIRE_TAG_BYTES(7), &take->name, arena) &&
+        take_varint(&in, WIRE_TAG_VARINT(8), &take->value) && decode_fixed64(&in, TAG_FIXED64(9), &take->memory) &&
+        take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us) && take_varint(&in, WIRE_TAG_VARINT(11), &detached);
     take->shared = shared != 0;
     take->detached = detached != 0;
     return ok && in.at == in.end;
@@ -126,7 +130,8 @@ static uint8_t *put_fixed64(uint8_t *out, uint8_t tag, uint64_t value)
     return out + 1 + FIXED64_BYTES;
 }
 
-/** Starts a response frame, and returns the position of the result's fields. The frame is shorter than 128 bytes, so every length takes one byte. */
+/** Starts a response frame, and returns the position of the result's fields. The frame is shorter than 128 bytes, so
+ *  every length takes one byte. */
 static uint8_t *begin_result(uint8_t *out, uint64_t id, uint8_t low)
 {
     uint8_t *end = field_put(field_put(out + 1, TAG_ID, id), TAG_STATUS, STATUS_OK_ON_WIRE);

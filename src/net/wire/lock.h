@@ -15,7 +15,8 @@ static inline bool lock_is_tag(uint8_t low, uint8_t high)
     return high == TAG_LOCK_HIGH && (low == TAG_TAKE_LOW || low == TAG_RELEASE_LOW);
 }
 
-/** Decodes a Take or Release into request->op and request->full. Returns false if the encoding is not canonical, or if out of memory. */
+/** Decodes a Take or Release into request->op and request->full. Returns false if the encoding is not canonical, or if
+ *  out of memory. */
 bool lock_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena);
 
 #endif

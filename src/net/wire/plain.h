@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Inline codec for short reads and writes, for use in hot loops. It produces the same bytes as the functions in wire.h. */
+/** Inline codec for short reads and writes, for use in hot loops. It produces the same bytes as the functions in
+ *  wire.h. */
 #ifndef NET_WIRE_PLAIN_H
 #define NET_WIRE_PLAIN_H
 
@@ -22,10 +23,13 @@ static inline struct wire_timeout wire_timeout(uint32_t timeout_ms)
 
 /* In a frame shorter than 128 bytes, both lengths take one byte and are filled in last. */
 
-#define WIRE_SHORT_DATA_BYTES 64u /* largest payload that keeps the frame under 128 bytes, whatever its other fields */
+#define WIRE_SHORT_DATA_BYTES                                                              \
+    64u /* largest payload that keeps the frame under 128 bytes, whatever its other fields \
+         */
 
 /** Starts a short request frame. Returns the position of the operation's fields. */
-static ALWAYS_INLINE uint8_t *wire_begin_short(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout, uint8_t op_tag)
+static ALWAYS_INLINE uint8_t *wire_begin_short(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout,
+                                               uint8_t op_tag)
 {
     uint8_t *out = field_put(frame + 1, TAG_ID, id);
     le64_put(out, timeout->field);
@@ -43,21 +47,26 @@ static ALWAYS_INLINE uint8_t *wire_end_short(uint8_t *frame, uint8_t *op, uint8_
 }
 
 /** Inline version of wire_put_read(). */
-static ALWAYS_INLINE uint8_t *wire_put_short_read(uint8_t *out, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t length)
+static ALWAYS_INLINE uint8_t *wire_put_short_read(uint8_t *out, uint64_t id, const struct wire_timeout *timeout,
+                                                  uint64_t address, uint64_t length)
 {
     uint8_t *op = wire_begin_short(out, id, timeout, TAG_READ);
     return wire_end_short(out, op, field_put(field_put(op, TAG_VARINT_1, address), TAG_VARINT_2, length), 0);
 }
 
 /** Inline version of wire_put_write_header(), for 1 to WIRE_SHORT_DATA_BYTES of data. */
-static ALWAYS_INLINE uint8_t *wire_put_short_write(uint8_t *out, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t data_bytes)
+static ALWAYS_INLINE uint8_t *wire_put_short_write(uint8_t *out, uint64_t id, const struct wire_timeout *timeout,
+                                                   uint64_t address, uint64_t data_bytes)
 {
     uint8_t *op = wire_begin_short(out, id, timeout, TAG_WRITE);
-    return wire_end_short(out, op, length_put(field_put(op, TAG_VARINT_1, address), TAG_BYTES_2, data_bytes), data_bytes);
+    return wire_end_short(out, op, length_put(field_put(op, TAG_VARINT_1, address), TAG_BYTES_2, data_bytes),
+                          data_bytes);
 }
 
 #define WIRE_LONG_DATA_MIN 128u /* smallest payload for which both lengths take two bytes */
-#define WIRE_LONG_DATA_MAX 16000u /* largest payload for which both lengths take two bytes, whatever the other fields */
+#define WIRE_LONG_DATA_MAX                                                                     \
+    16000u /* largest payload for which both lengths take two bytes, whatever the other fields \
+            */
 
 static ALWAYS_INLINE void wire_put_long_length(uint8_t *at, uint64_t length)
 {
@@ -66,7 +75,8 @@ static ALWAYS_INLINE void wire_put_long_length(uint8_t *at, uint64_t length)
 }
 
 /** Inline version of wire_put_write_header(), for WIRE_LONG_DATA_MIN to WIRE_LONG_DATA_MAX bytes of data. */
-static ALWAYS_INLINE uint8_t *wire_put_long_write(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t data_bytes)
+static ALWAYS_INLINE uint8_t *wire_put_long_write(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout,
+                                                  uint64_t address, uint64_t data_bytes)
 {
     uint8_t *body = frame + 2, *out = field_put(body, TAG_ID, id);
     le64_put(out, timeout->field);
@@ -87,9 +97,10 @@ static ALWAYS_INLINE const uint8_t *skip_varint(const uint8_t *at)
     return ends ? at + ((unsigned)__builtin_ctzll(ends) >> 3) + 1 : NULL;
 }
 
-/** Decodes a complete frame if it is a canonical Read or Write of 1 to WIRE_SHORT_DATA_BYTES. For speed, it sets only op, address, length,
- *  data, region_epoch (0) and txn (NULL), to the same values as wire_request_decode(). Returns the length of the id field, which starts the
- *  message and is all that the reply needs. Returns 0 if the caller must fall back to wire_request_decode(). */
+/** Decodes a complete frame if it is a canonical Read or Write of 1 to WIRE_SHORT_DATA_BYTES. For speed, it sets only
+ *  op, address, length, data, region_epoch (0) and txn (NULL), to the same values as wire_request_decode(). Returns the
+ *  length of the id field, which starts the message and is all that the reply needs. Returns 0 if the caller must fall
+ *  back to wire_request_decode(). */
 static ALWAYS_INLINE uint32_t wire_decode_short_request(const uint8_t *frame, struct wire_request *request)
 {
     const uint8_t *end = frame + 1 + *frame, *at = frame[1] == TAG_ID ? skip_varint(frame + 2) : NULL;
@@ -125,13 +136,15 @@ static ALWAYS_INLINE uint32_t wire_decode_short_request(const uint8_t *frame, st
 
 /* ---- responses ---- */
 
-/** Encodes the response to a short request, except for the data of a Read. `id` points to the request's encoded id field. May overwrite up
- *  to 8 bytes past the end. */
-static ALWAYS_INLINE uint8_t *wire_put_short_result(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_request *request)
+/** Encodes the response to a short request, except for the data of a Read. `id` points to the request's encoded id
+ *  field. May overwrite up to 8 bytes past the end. */
+static ALWAYS_INLINE uint8_t *wire_put_short_result(uint8_t *out, const uint8_t *id, uint32_t id_bytes,
+                                                    const struct wire_request *request)
 {
     bool is_read = request->op == WIRE_OP_READ;
     uint64_t length = is_read ? request->length : 0;
-    uint64_t header = is_read ? TAG_READ << 16 | (length + 2) << 24 | (uint64_t)TAG_BYTES_1 << 32 | length << 40 : TAG_WRITE << 16;
+    uint64_t header =
+        is_read ? TAG_READ << 16 | (length + 2) << 24 | (uint64_t)TAG_BYTES_1 << 32 | length << 40 : TAG_WRITE << 16;
     uint32_t header_bytes = is_read ? 6 : 4;
     *out = (uint8_t)(id_bytes + header_bytes + length);
     le64_put(out + 1, le64_get(id));
@@ -147,8 +160,9 @@ struct wire_short_response {
     const uint8_t *data; /* NULL for a Write */
 };
 
-/** Decodes a canonical OK response to a Read or Write, in a frame shorter than 128 bytes. Returns the frame's length; the frame may not
- *  have arrived completely. Returns 0 if the caller must fall back to wire_frame_peek() and wire_response_decode(). */
+/** Decodes a canonical OK response to a Read or Write, in a frame shorter than 128 bytes. Returns the frame's length;
+ *  the frame may not have arrived completely. Returns 0 if the caller must fall back to wire_frame_peek() and
+ *  wire_response_decode(). */
 static ALWAYS_INLINE size_t wire_decode_short_response(const uint8_t *at, struct wire_short_response *response)
 {
     const uint64_t header = TAG_STATUS | STATUS_OK_ON_WIRE << 8;
@@ -156,8 +170,11 @@ static ALWAYS_INLINE size_t wire_decode_short_response(const uint8_t *at, struct
     const uint8_t *status = at[1] == TAG_ID ? short_varint(at + 2, &response->id) : NULL;
     if (body >= 0x80 || !status)
         return 0;
-    uint64_t word = le64_get(status), result_bytes = body + 1 - (uint64_t)(status - at) - 4; /* length of the result; wraps around if there is none */
-    if (word << 16 == (header | TAG_READ << 16 | result_bytes << 24 | (uint64_t)TAG_BYTES_1 << 32 | (result_bytes - 2) << 40) << 16 &&
+    /* length of the result; wraps around if there is none */
+    uint64_t word = le64_get(status), result_bytes = body + 1 - (uint64_t)(status - at) - 4;
+    if (word << 16 ==
+            (header | TAG_READ << 16 | result_bytes << 24 | (uint64_t)TAG_BYTES_1 << 32 | (result_bytes - 2) << 40)
+                << 16 &&
         result_bytes - 3 < 0x80) {
         response->data = status + 6;
         response->data_bytes = (uint32_t)result_bytes - 2;

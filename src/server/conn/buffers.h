@@ -29,12 +29,14 @@ static inline uint64_t buffers_get(const _Atomic uint64_t *part)
     return atomic_load_explicit(part, memory_order_relaxed);
 }
 
-#define BUFFERS_RESERVE_DIVISOR 4u /* A tenant's own usage is weighted by an extra 1/4, so a single tenant stops at 80 % and leaves space for others. */
+/* A tenant's own usage is weighted by an extra 1/4, so a single tenant stops at 80 % and leaves space for others. */
+#define BUFFERS_RESERVE_DIVISOR 4u
 
 /** Returns true if a tenant may not use more buffer memory. `own` is its share of `in` and `out`. */
 static inline bool buffers_are_full(const struct buffers *buffers, const _Atomic uint64_t *own)
 {
-    return buffers_get(&buffers->in) + buffers_get(&buffers->out) + buffers_get(own) / BUFFERS_RESERVE_DIVISOR >= buffers->max;
+    return buffers_get(&buffers->in) + buffers_get(&buffers->out) + buffers_get(own) / BUFFERS_RESERVE_DIVISOR >=
+           buffers->max;
 }
 
 /** Returns true if the buffers may be full for some tenant. */

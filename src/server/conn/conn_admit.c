@@ -11,20 +11,25 @@
 
 const char *conn_stopping_text(const struct conn *conn)
 {
-    return conn->displaced ? "the node has reached max_connections, and this user has the most: another user needs this connection" : NODE_STOPPING_TEXT;
+    return conn->displaced
+               ? "the node has reached max_connections, and this user has the most: another user needs this connection"
+               : NODE_STOPPING_TEXT;
 }
 
 /** Returns true if the request opens another server's connection to the council, or is about adding a node. */
 static bool is_from_peer(const struct request *request)
 {
-    Mcomp__Copies__V1__Request *found = mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
-    bool matches = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN ||
+    Mcomp__Copies__V1__Request *found =
+        mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
+    bool matches = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK ||
+                             found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN ||
                              found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE);
     mcomp__copies__v1__request__free_unpacked(found, NULL);
     return matches;
 }
 
-static bool close_with_error(struct conn *conn, const struct request *request, enum mcomp_status status, const char *text)
+static bool close_with_error(struct conn *conn, const struct request *request, enum mcomp_status status,
+                             const char *text)
 {
     conn_answer_error(conn, &request->message, status, text);
     conn->state = CONN_CLOSING;
@@ -35,10 +40,12 @@ static bool close_with_error(struct conn *conn, const struct request *request, e
 static bool check_unix_key(struct conn *conn, const struct request *request)
 {
     const struct wire_request *message = &request->message;
-    conn->unproven = !request->is_valid || message->op != WIRE_OP_HELLO || message->full->hello->unix_key != conn->io->server->node.unix_key;
+    conn->unproven = !request->is_valid || message->op != WIRE_OP_HELLO ||
+                     message->full->hello->unix_key != conn->io->server->node.unix_key;
     if (conn->unproven)
-        return close_with_error(conn, request, MCOMP_UNAUTHENTICATED,
-                                "the first request on a Unix socket must be Hello with the unix_key that the node sends over TCP");
+        return close_with_error(
+            conn, request, MCOMP_UNAUTHENTICATED,
+            "the first request on a Unix socket must be Hello with the unix_key that the node sends over TCP");
     return true;
 }
 
@@ -51,7 +58,8 @@ static bool admit_first_request(struct conn *conn, const struct request *request
         return close_with_error(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
     }
     if (request->is_valid && admission_validate(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK &&
-        (server->council ? is_from_peer(request) : join_is_request(request->body, (size_t)(request->end - request->body)))) {
+        (server->council ? is_from_peer(request)
+                         : join_is_request(request->body, (size_t)(request->end - request->body)))) {
         conn->state = CONN_LEAVING;
         return false;
     }
@@ -104,7 +112,8 @@ bool conn_refresh_rights(struct conn *conn)
         return false;
     }
     if (!rights_include(rights, conn->rights))
-        atomic_fetch_add(&conn->revocations, 1); /* waiting requests were authorized by the old rights and must be retried */
+        /* waiting requests were authorized by the old rights and must be retried */
+        atomic_fetch_add(&conn->revocations, 1);
     rights_free(conn->rights);
     conn_set_rights(conn, rights);
     return true;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Input side of a connection: receives bytes, splits them into frames, executes them, and buffers what cannot run yet. */
+/** Input side of a connection: receives bytes, splits them into frames, executes them, and buffers what cannot run
+ *  yet. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,10 +19,12 @@
 #include "storage/segment/changes/journaled.h"
 
 #define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* Larger frames are received into a dedicated buffer. */
-#define STALL_NS 100000000u           /* A partial frame that stalls this long may be dropped when buffers are low. */
-#define REMAINDER_BYTES_MAX 16384u               /* Do not wait for the remainder of longer requests; it arrives too late. */
-#define DECODE_AHEAD DICT_FAST_PATH_MAX            /* Requests decoded ahead of execution. */
-#define DECLINES_MAX 2u /* The fast path looks up all remaining keys at each attempt, so a batch stops trying after this many failures in a row. */
+#define STALL_NS 100000000u             /* A partial frame that stalls this long may be dropped when buffers are low. */
+#define REMAINDER_BYTES_MAX 16384u      /* Do not wait for the remainder of longer requests; it arrives too late. */
+#define DECODE_AHEAD DICT_FAST_PATH_MAX /* Requests decoded ahead of execution. */
+/* The fast path looks up all remaining keys at each attempt, so a batch stops trying after this many failures in a
+ * row. */
+#define DECLINES_MAX 2u
 
 /** Returns the maximum frame size, which is small until the client has sent Hello. */
 static uint64_t frame_limit(const struct conn *conn)
@@ -31,7 +34,8 @@ static uint64_t frame_limit(const struct conn *conn)
 
 bool conn_may_execute(const struct conn *conn)
 {
-    return conn->state == CONN_OPEN && !conn->broken && !conn->held && !conn_has_unsent(conn) && conn->in_flight < IN_FLIGHT_MAX;
+    return conn->state == CONN_OPEN && !conn->broken && !conn->held && !conn_has_unsent(conn) &&
+           conn->in_flight < IN_FLIGHT_MAX;
 }
 
 /* ---- pending input ---- */
@@ -54,7 +58,8 @@ void conn_drop_pending(struct conn *conn)
     conn->pending_capacity = 0;
 }
 
-/** If a partly received frame is a Prepare request, announces its transaction. Another node may query the outcome before the rest of the frame arrives. */
+/** If a partly received frame is a Prepare request, announces its transaction. Another node may query the outcome
+ *  before the rest of the frame arrives. */
 static void register_partial_vote(struct conn *conn, const uint8_t *body, size_t available)
 {
     struct wire_beginning beginning;
@@ -63,7 +68,8 @@ static void register_partial_vote(struct conn *conn, const uint8_t *body, size_t
         conn_expect_vote(conn, &beginning.vote);
 }
 
-/** Saves received bytes that could not be executed yet. A large frame gets a full-size buffer at once, since untouched pages cost nothing. */
+/** Saves received bytes that could not be executed yet. A large frame gets a full-size buffer at once, since untouched
+ *  pages cost nothing. */
 static void save_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     MC_ASSERT(conn->pending == NULL);
@@ -99,8 +105,10 @@ struct decoded_batch {
     struct wire_job_request job[DECODE_AHEAD]; /* Valid for requests with `has_job`. */
 };
 
-/** Returns true if the frame is complete and holds a request for the fast path for dictionaries. The length of such a frame takes one or two bytes. */
-static ALWAYS_INLINE bool decode_key_frame(const uint8_t *bytes, size_t count, struct request *request, struct wire_key_request *key)
+/** Returns true if the frame is complete and holds a request for the fast path for dictionaries. The length of such a
+ *  frame takes one or two bytes. */
+static ALWAYS_INLINE bool decode_key_frame(const uint8_t *bytes, size_t count, struct request *request,
+                                           struct wire_key_request *key)
 {
     size_t header = 1, body = bytes[0];
     if (body >= 0x80) {
@@ -120,9 +128,12 @@ static ALWAYS_INLINE bool decode_key_frame(const uint8_t *bytes, size_t count, s
 }
 _Static_assert(FRAME_OVERHEAD_BYTES >= 1u << 14, "no limit forbids a frame whose length takes two bytes");
 
-/** Slow path of decode_frame(). `key` is NULL if the frame is known not to be a request with a key. Not inlined, to keep the fast paths small. */
-static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn *conn, const uint8_t *bytes, size_t count, struct request *request,
-                                                                     struct wire_key_request *key, struct wire_job_request *job)
+/** Slow path of decode_frame(). `key` is NULL if the frame is known not to be a request with a key. Not inlined, to
+ *  keep the fast paths small. */
+static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn *conn, const uint8_t *bytes,
+                                                                     size_t count, struct request *request,
+                                                                     struct wire_key_request *key,
+                                                                     struct wire_job_request *job)
 {
     size_t header;
     uint64_t body;
@@ -144,9 +155,10 @@ static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn
     return request->end;
 }
 
-/** Decodes the frame at `bytes` as request `index` of the batch, and prefetches the memory that it will access. Returns the end of the frame, or NULL if it
- *  is incomplete or invalid. */
-static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, struct decoded_batch *batch, unsigned index)
+/** Decodes the frame at `bytes` as request `index` of the batch, and prefetches the memory that it will access. Returns
+ *  the end of the frame, or NULL if it is incomplete or invalid. */
+static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count,
+                                                 struct decoded_batch *batch, unsigned index)
 {
     struct request *request = &batch->request[index];
     request->id_bytes = *bytes < count ? wire_decode_short_request(bytes, &request->message) : 0;
@@ -155,7 +167,9 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
     if (!request->id_bytes) {
         bool follows_job = index > 0 && request[-1].has_job; /* then it is probably a job too */
         request->has_key = !follows_job && decode_key_frame(bytes, count, request, &batch->key[index]);
-        return request->has_key ? request->end : decode_general_frame(conn, bytes, count, request, follows_job ? &batch->key[index] : NULL, &batch->job[index]);
+        return request->has_key ? request->end
+                                : decode_general_frame(conn, bytes, count, request,
+                                                       follows_job ? &batch->key[index] : NULL, &batch->job[index]);
     }
     request->body = bytes + 1;
     request->end = request->body + *bytes;
@@ -164,7 +178,8 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
 }
 
 /** Decodes up to `space` frames from [bytes + at, bytes + count). Returns the number decoded. */
-static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct decoded_batch *batch, unsigned space)
+static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at,
+                             struct decoded_batch *batch, unsigned space)
 {
     const uint8_t *next = bytes + at, *end = bytes + count;
     unsigned found = 0;
@@ -183,8 +198,8 @@ static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t cou
     if (wire_frame_peek(bytes, count, limit, &header, &announced) != WIRE_FRAME_BAD)
         return;
     if (announced)
-        snprintf(text, sizeof text, "a frame of %" PRIu64 " bytes exceeds the limit of %" PRIu64 "%s; closing", announced, limit,
-                 conn->caller.hello_done ? "" : " before Hello");
+        snprintf(text, sizeof text, "a frame of %" PRIu64 " bytes exceeds the limit of %" PRIu64 "%s; closing",
+                 announced, limit, conn->caller.hello_done ? "" : " before Hello");
     else
         snprintf(text, sizeof text, "the length of a frame is not a 64-bit varint; closing");
     conn_answer_error(conn, &none, MCOMP_INVALID_ARGUMENT, text);
@@ -193,39 +208,44 @@ static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t cou
     conn->state = CONN_CLOSING;
 }
 
-/** Returns the journal position that the replies to short requests must wait for. Reads wait only for writes to the bytes that they read. Not inlined, to
- *  keep the fast path small. */
-static __attribute__((noinline)) uint64_t journal_position_of_short(const struct node *node, const struct request *requests, unsigned count)
+/** Returns the journal position that the replies to short requests must wait for. Reads wait only for writes to the
+ *  bytes that they read. Not inlined, to keep the fast path small. */
+static __attribute__((noinline)) uint64_t journal_position_of_short(const struct node *node,
+                                                                    const struct request *requests, unsigned count)
 {
     uint64_t position = 0;
     for (unsigned i = 0; i < count; i++) {
         const struct wire_request *message = &requests[i].message;
         if (message->op != WIRE_OP_READ)
             return UINT64_MAX;
-        uint64_t seen = segment_journal_required_position(node->segment, message->address - node->base, message->length);
+        uint64_t seen =
+            segment_journal_required_position(node->segment, message->address - node->base, message->length);
         position = seen > position ? seen : position;
     }
     return position;
 }
 
-/** Offers `count` requests, starting at `first`, to the fast path for the first one's kind, and appends the replies to the output batch. Returns the number
- *  executed. */
-static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct decoded_batch *batch, unsigned first, unsigned count)
+/** Offers `count` requests, starting at `first`, to the fast path for the first one's kind, and appends the replies to
+ *  the output batch. Returns the number executed. */
+static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct decoded_batch *batch, unsigned first,
+                                            unsigned count)
 {
     struct io_thread *io = conn->io;
     const struct node *node = io->executor.node;
     const struct request *requests = &batch->request[first];
     bool is_structure = requests->has_key || requests->has_job;
-    if ((is_structure ? time_slice_is_over(io) : !is_plain(node, requests)) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
+    if ((is_structure ? time_slice_is_over(io) : !is_plain(node, requests)) || conn->unusual ||
+        (conn->rights && rights_are_stale(conn->rights)))
         return 0;
     struct reply reply; /* the fast paths use no other fields */
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
     reply.position = UINT64_MAX;
-    unsigned done = !is_structure       ? execute_short(&io->executor, requests, count, &reply)
-                    : requests->has_key ? dict_fast_path_execute(&io->executor, requests, &batch->key[first], count, &reply)
-                                        : job_fast_path_execute(&io->executor, requests, &batch->job[first], count, &reply);
+    unsigned done = !is_structure ? execute_short(&io->executor, requests, count, &reply)
+                    : requests->has_key
+                        ? dict_fast_path_execute(&io->executor, requests, &batch->key[first], count, &reply)
+                        : job_fast_path_execute(&io->executor, requests, &batch->job[first], count, &reply);
     if (done == 0)
         return 0;
     if (is_structure) { /* a step on a queue takes about twice as long as a put */
@@ -244,7 +264,8 @@ static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct deco
 static bool run_general_request(struct conn *conn, struct request *request)
 {
     if (request->id_bytes || request->has_key || request->has_job)
-        request->is_valid = wire_request_decode(&request->message, request->body, (size_t)(request->end - request->body), &conn->io->arena);
+        request->is_valid = wire_request_decode(&request->message, request->body,
+                                                (size_t)(request->end - request->body), &conn->io->arena);
     return conn_execute(conn, request, NULL);
 }
 
@@ -269,8 +290,8 @@ static ALWAYS_INLINE unsigned run_decoded_batch(struct conn *conn, struct decode
     return done;
 }
 
-/** Executes frames until the input ends or a request must wait. Returns the number of bytes consumed. Decodes several requests ahead so
- *  that their memory is prefetched, because cache misses dominate the cost at random addresses. */
+/** Executes frames until the input ends or a request must wait. Returns the number of bytes consumed. Decodes several
+ *  requests ahead so that their memory is prefetched, because cache misses dominate the cost at random addresses. */
 static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     struct decoded_batch batch;
@@ -301,8 +322,8 @@ static void record_latency(struct conn *conn)
     stats_batch(&conn->io->stats, now_ns - conn->received_ns);
 }
 
-/** Sends the replies of a batch that consumed `done` of `count` bytes. Returns true if the next batch must run at once, because the flush
- *  freed the space that this one lacked and no event will follow. */
+/** Sends the replies of a batch that consumed `done` of `count` bytes. Returns true if the next batch must run at once,
+ *  because the flush freed the space that this one lacked and no event will follow. */
 static bool flush_batch(struct conn *conn, size_t done, size_t count)
 {
     conn_flush(conn);
@@ -344,7 +365,8 @@ static bool is_large_frame_complete(const struct conn *conn)
     return conn->large && conn->pending_used == conn->pending_capacity;
 }
 
-/** Receives up to `space` bytes. Returns their number, or 0 if none are available or the connection has closed (see its state). */
+/** Receives up to `space` bytes. Returns their number, or 0 if none are available or the connection has closed (see its
+ *  state). */
 static size_t receive_some(struct conn *conn, uint8_t *to, size_t space)
 {
     ssize_t n = channel_recv(&conn->channel, to, space);
@@ -364,12 +386,14 @@ static void receive_large_frame(struct conn *conn)
 {
     const struct io_thread *io = conn->io;
     bool is_full = buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered);
-    if (is_full && TAILQ_FIRST(&io->large_frame_conns) != conn) { /* the connection with the oldest large frame keeps reading, to guarantee progress */
+    /* the connection with the oldest large frame keeps reading, to guarantee progress */
+    if (is_full && TAILQ_FIRST(&io->large_frame_conns) != conn) {
         throttle_park(conn, false);
         return;
     }
     size_t left = conn->pending_capacity - conn->pending_used;
-    size_t n = receive_some(conn, conn->pending + conn->pending_used, left < TIME_SLICE_BYTES ? left : TIME_SLICE_BYTES);
+    size_t n =
+        receive_some(conn, conn->pending + conn->pending_used, left < TIME_SLICE_BYTES ? left : TIME_SLICE_BYTES);
     set_pending_used(conn, conn->pending_used + n);
     if (is_large_frame_complete(conn))
         consume_large_frame(conn);
@@ -380,12 +404,14 @@ bool conn_reclaim_buffer(struct conn *conn)
     size_t header;
     uint64_t body, received_ns = conn->received_ns;
     struct wire_beginning beginning;
-    if (!conn->pending || !conn_may_execute(conn) || !buffers_are_low(&conn->io->server->buffers) || clock_mono_ns() < received_ns + STALL_NS)
+    if (!conn->pending || !conn_may_execute(conn) || !buffers_are_low(&conn->io->server->buffers) ||
+        clock_mono_ns() < received_ns + STALL_NS)
         return false;
     conn_receive(conn); /* this thread may have been too busy to poll the socket */
     bool stalled = conn->received_ns == received_ns && conn->pending && conn_may_execute(conn);
-    if (stalled && wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART && header &&
-        wire_request_peek(conn->pending + header, conn->pending_used - header, &beginning)) {
+    if (stalled &&
+        wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART &&
+        header && wire_request_peek(conn->pending + header, conn->pending_used - header, &beginning)) {
         conn->discard_left = header + body - conn->pending_used;
         conn->discard_id = beginning.id;
         conn_drop_pending(conn);
@@ -394,7 +420,8 @@ bool conn_reclaim_buffer(struct conn *conn)
     return true;
 }
 
-/** Handles input during shutdown, and discards the remainder of a dropped frame. Returns true if there is nothing more to do. */
+/** Handles input during shutdown, and discards the remainder of a dropped frame. Returns true if there is nothing more
+ *  to do. */
 static bool handle_shutdown_or_discard(struct conn *conn)
 {
     struct io_thread *io = conn->io;
@@ -402,31 +429,35 @@ static bool handle_shutdown_or_discard(struct conn *conn)
     conn->refusing |= conn->stopping && !conn->pending;
     if (conn->discard_left == 0)
         return false;
-    conn->discard_left -= receive_some(conn, io->in, conn->discard_left < IO_IN_BYTES ? conn->discard_left : IO_IN_BYTES);
+    conn->discard_left -=
+        receive_some(conn, io->in, conn->discard_left < IO_IN_BYTES ? conn->discard_left : IO_IN_BYTES);
     if (conn->discard_left == 0) {
-        conn_answer_error(conn, &request, MCOMP_RESOURCE_EXHAUSTED,
-                          "the rest of the request did not arrive while the node's buffers were full, so it was dropped; send it again");
+        conn_answer_error(
+            conn, &request, MCOMP_RESOURCE_EXHAUSTED,
+            "the rest of the request did not arrive while the node's buffers were full, so it was dropped; send it again");
         conn_flush(conn);
     }
     return true;
 }
 
-/** Tries once to receive the remainder of a partial request. The last request of a pipelined burst often arrives slightly late, because a
- *  kernel segment holds 64 KiB. If we replied first, it would stay a separate batch from then on, costing several system calls each time.
+/** Tries once to receive the remainder of a partial request. The last request of a pipelined burst often arrives
+ *  slightly late, because a kernel segment holds 64 KiB. If we replied first, it would stay a separate batch from then
+ *  on, costing several system calls each time.
  *  `part` holds the first `count` bytes and has space for `space` more. Returns the number of bytes received. */
 static size_t receive_remainder(struct conn *conn, uint8_t *part, size_t count, size_t space)
 {
     size_t header;
     uint64_t body, received_ns = conn->received_ns;
-    if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART || body > REMAINDER_BYTES_MAX ||
-        header + body > count + space || space == 0)
+    if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART ||
+        body > REMAINDER_BYTES_MAX || header + body > count + space || space == 0)
         return 0;
     size_t n = receive_some(conn, part + count, space);
     conn->received_ns = received_ns; /* latency counts from the arrival of the earlier requests */
     return n;
 }
 
-/** Inspects a connection's first input. Returns true if it is the HTTP/2 preface, so that the connection leaves for the gateway. */
+/** Inspects a connection's first input. Returns true if it is the HTTP/2 preface, so that the connection leaves for the
+ *  gateway. */
 static bool detect_http2(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     conn->is_fresh = memcmp(bytes, HTTP2_PREFACE, count < HTTP2_PREFACE_BYTES ? count : HTTP2_PREFACE_BYTES) == 0;

@@ -30,14 +30,15 @@
 #define CLOSING_NS 10000000000u /* A closing connection is aborted if its client reads nothing for this long. */
 #define TRIM_NS 1000000000u     /* TLS buffers are released after this much idle time. */
 #define QUIET_NS 50000000u      /* A client that has sent nothing for this long is idle. */
-/* Client libraries back off exponentially from about 10 ms when their requests are refused. The server closes early in one of the longer
- * pauses, and not at its end, when the client is about to send. */
+/* Client libraries back off exponentially from about 10 ms when their requests are refused. The server closes early in
+ * one of the longer pauses, and not at its end, when the client is about to send. */
 #define REFUSALS 5u
 #define REFUSED_NS 20000000u
 #define REFUSED_ONCE_NS 250000000u /* After fewer refusals, a client that is idle this long has given up. */
-#define JOURNAL_STALL_NS 2000000000u     /* Limit for replies waiting on a failed journal, since they block all later output. */
-#define MID_FRAME_NS 500000000u   /* Idle time required in the middle of a frame. */
-#define KEEPALIVE_S 900               /* TCP keepalive timeout. Generous, because the client may just be suspended. */
+/* Limit for replies waiting on a failed journal, since they block all later output. */
+#define JOURNAL_STALL_NS 2000000000u
+#define MID_FRAME_NS 500000000u /* Idle time required in the middle of a frame. */
+#define KEEPALIVE_S 900         /* TCP keepalive timeout. Generous, because the client may just be suspended. */
 
 /* ---- events ---- */
 
@@ -47,7 +48,8 @@ static void read_input(struct conn *conn)
         conn_receive(conn);
         return;
     }
-    ssize_t n = recv(conn->channel.fd, conn->io->in, IO_IN_BYTES, MSG_DONTWAIT); /* discard what the client still sends after the last replies */
+    /* discard what the client still sends after the last replies */
+    ssize_t n = recv(conn->channel.fd, conn->io->in, IO_IN_BYTES, MSG_DONTWAIT);
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
         conn->broken = true; /* safe to close: no reply can be lost */
 }
@@ -55,7 +57,8 @@ static void read_input(struct conn *conn)
 static void reader_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct conn *conn = watcher->data;
-    if (__builtin_expect(conn->awaiting.waits, 0)) { /* conn_settle() restarts the reader once the replies are confirmed */
+    /* conn_settle() restarts the reader once the replies are confirmed */
+    if (__builtin_expect(conn->awaiting.waits, 0)) {
         ev_io_stop(loop, watcher);
         return;
     }
@@ -151,7 +154,8 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->is_fresh = !conn->unproven && gateway_is_started();
     if (conn->unproven)
         unix_enlarge_send_buffer(fd);
-    conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
+    conn->excess =
+        io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
     conn_note_unusual(conn);
     if (conn->rights) {
         conn->caller.client.who = connected_users_assign_number(&conn->rights->identity);
@@ -161,7 +165,8 @@ void conn_open(struct io_thread *io, struct conn *conn)
     connected_users_add(&conn->user, &conn->caller.client);
     conn->caller.connection = conn->user.connection;
     conn->caller.traffic = &conn->user.traffic;
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP, and do not matter on other sockets */
+    /* these two calls cannot fail on TCP, and do not matter on other sockets */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)enable_tcp_keepalive(fd, KEEPALIVE_S);
     TAILQ_INSERT_HEAD(&io->conns, conn, link);
     ev_io_init(&conn->reader, reader_cb, fd, EV_READ);
@@ -203,7 +208,8 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
     connected_users_add_traffic(&conn->user, &retained->traffic);
     if (!retained->reply) {
         conn->broken = true; /* the client must not wait forever for the missing reply */
-    } else if (conn->state != CONN_DEAD && !conn->broken && retained->reply_bytes > 0) { /* else a lock or watch replies later */
+    } else if (conn->state != CONN_DEAD && !conn->broken && retained->reply_bytes > 0) {
+        /* else a lock or watch replies later */
         conn_set_reply_position(conn, retained->reply_bytes, retained->position);
         conn_note_reply(conn, retained->request.message.op, retained->needs_disk);
         conn_append(conn, retained->reply, retained->reply_bytes);
@@ -229,8 +235,9 @@ void conn_flush_confirmed(struct conn *conn)
 
 bool conn_send_confirmed(struct conn *conn)
 {
-    bool usual = conn->state == CONN_OPEN && !conn->broken && !conn->stopping && !conn->pending && conn->kept == 0 && !conn->channel.tls &&
-                 conn->out_end - conn->out_at == conn->awaiting.asked; /* only the I/O thread may request a new confirmation */
+    /* only the I/O thread may request a new confirmation */
+    bool usual = conn->state == CONN_OPEN && !conn->broken && !conn->stopping && !conn->pending && conn->kept == 0 &&
+                 !conn->channel.tls && conn->out_end - conn->out_at == conn->awaiting.asked;
     if (!usual || !feed_has_confirmed(conn->io->server->node.feed, &conn->awaiting.ticket))
         return false;
     conn_flush(conn);
@@ -283,7 +290,8 @@ static void close_socket(struct conn *conn)
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
-/** Hands the connection over to the gateway, the council, or the threads that add nodes. For the last two, its first frame must be complete. */
+/** Hands the connection over to the gateway, the council, or the threads that add nodes. For the last two, its first
+ *  frame must be complete. */
 static void hand_over(struct conn *conn)
 {
     struct channel channel = conn->channel;
@@ -301,12 +309,14 @@ static void hand_over(struct conn *conn)
     close_socket(conn);
 }
 
-/** Returns true if a stopping server can close now, because the peer has acknowledged all output. Unix sockets deliver immediately. */
+/** Returns true if a stopping server can close now, because the peer has acknowledged all output. Unix sockets deliver
+ *  immediately. */
 static bool can_skip_linger(const struct conn *conn)
 {
     int unacknowledged;
     bool is_local = conn->caller.client.family == AF_UNIX;
-    return conn->io->draining && (is_local || (ioctl(conn->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0));
+    return conn->io->draining &&
+           (is_local || (ioctl(conn->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0));
 }
 
 static void start_linger(struct conn *conn)
@@ -325,13 +335,14 @@ static uint64_t required_idle_ns(const struct conn *conn)
     return conn->refusals == 0 ? QUIET_NS : conn->refusals < REFUSALS ? REFUSED_ONCE_NS : REFUSED_NS;
 }
 
-/** Returns true if a stopping server may close the connection. It must have no request in transit, whose outcome the client could not know,
- *  unless the client supports the shutdown notice, which tells it the outcome. */
+/** Returns true if a stopping server may close the connection. It must have no request in transit, whose outcome the
+ *  client could not know, unless the client supports the shutdown notice, which tells it the outcome. */
 static bool can_close_safely(struct conn *conn)
 {
     if (conn->takes_farewell)
         return true;
-    if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced)) /* an evicted connection's requests might wait forever */
+    /* an evicted connection's requests might wait forever */
+    if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced))
         return false;
     uint64_t received_ns = conn->received_ns;
     if (clock_mono_ns() < received_ns + required_idle_ns(conn))
@@ -392,7 +403,8 @@ void conn_settle(struct conn *conn)
         return;
     }
     bool reads = conn_may_execute(conn) || conn->state == CONN_LINGER;
-    if (reads || !conn->awaiting.waits) /* keep the watcher running while a reply awaits confirmation, since input rarely arrives meanwhile */
+    /* keep the watcher running while a reply awaits confirmation, since input rarely arrives meanwhile */
+    if (reads || !conn->awaiting.waits)
         set_watcher(conn, &conn->reader, reads);
     set_watcher(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
     account_tls_buffers(conn);
@@ -406,7 +418,8 @@ void conn_renew_rights(struct conn *conn)
     if (conn_refresh_rights(conn)) { /* the client retries its waiting requests under the new rights */
         watch_finish_all(conn);
         lock_service_renew_rights(conn);
-        waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting, atomic_load(&conn->revocations));
+        waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting,
+                       atomic_load(&conn->revocations));
     }
     conn_settle(conn);
 }
@@ -451,11 +464,13 @@ static const char *timeout_reason(const struct conn *conn, uint64_t now_ns)
     if (inactive_ns > TRIM_NS && channel_has_partial_record(&conn->channel) && conn_may_execute(conn) &&
         buffers_get(&server->buffers.tls) > 2 * buffers_tls_share(&server->buffers))
         return "the client sent half a record of TLS, then nothing, and the node needs its memory";
-    if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses_changes(server->node.journal))
+    if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number &&
+        journal_writer_refuses_changes(server->node.journal))
         return "the node cannot write its journal: what became of the client's last requests is unknown";
     uint64_t stall_ns = server->config.server.stall_timeout_ns;
     if (stall_ns && inactive_ns > stall_ns) {
-        if ((conn->pending || conn->discard_left || channel_has_partial_record(&conn->channel)) && conn_may_execute(conn))
+        if ((conn->pending || conn->discard_left || channel_has_partial_record(&conn->channel)) &&
+            conn_may_execute(conn))
             return "the client sent half a frame, then nothing for stall_timeout";
         if (conn_has_unsent(conn) && buffers_are_low(&server->buffers))
             return "the client does not read its responses, and the node needs their memory";
@@ -467,13 +482,16 @@ static const char *timeout_reason(const struct conn *conn, uint64_t now_ns)
 static bool is_idle(const struct conn *conn, uint64_t now_ns)
 {
     uint64_t idle_ns = conn->io->server->config.server.idle_timeout_ns;
-    if (conn->state != CONN_OPEN || conn->kept > 0 || conn->watches || conn->held || now_ns < conn->active_ns + QUIET_NS)
+    if (conn->state != CONN_OPEN || conn->kept > 0 || conn->watches || conn->held ||
+        now_ns < conn->active_ns + QUIET_NS)
         return false;
     enum lockmgr_conn_need need = conn->contact.number ? lock_service_conn_need(conn) : LOCKMGR_NEED_NOTHING;
-    return need == LOCKMGR_NEED_CLOSE || (idle_ns && now_ns - conn->active_ns > idle_ns && need == LOCKMGR_NEED_NOTHING);
+    return need == LOCKMGR_NEED_CLOSE ||
+           (idle_ns && now_ns - conn->active_ns > idle_ns && need == LOCKMGR_NEED_NOTHING);
 }
 
-/** Polls the socket once more before a timeout, in case it was this thread that stalled. Returns true if there was activity. */
+/** Polls the socket once more before a timeout, in case it was this thread that stalled. Returns true if there was
+ *  activity. */
 static bool poll_once_more(struct conn *conn)
 {
     uint64_t active_ns = conn->active_ns;
@@ -483,7 +501,8 @@ static bool poll_once_more(struct conn *conn)
     return conn->active_ns != active_ns || conn->state != CONN_OPEN || conn->broken;
 }
 
-/** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client gets a minute. */
+/** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client
+ *  gets a minute. */
 static void check_certificate_expiry(struct conn *conn)
 {
     int64_t over_s = (int64_t)ev_now(conn->io->loop) - rights_expiry_s(conn->rights);
@@ -541,10 +560,12 @@ void conn_drain(struct conn *conn)
     conn_settle(conn);
 }
 
-/** Returns true if `conn` should be evicted before `other`. Connections with waiting requests or locks are evicted last. */
+/** Returns true if `conn` should be evicted before `other`. Connections with waiting requests or locks are evicted
+ *  last. */
 static bool is_less_active(const struct conn *conn, const struct conn *other)
 {
-    bool in_use = conn->kept > 0 || conn->watches || conn->contact.number, other_in_use = other->kept > 0 || other->watches || other->contact.number;
+    bool in_use = conn->kept > 0 || conn->watches || conn->contact.number,
+         other_in_use = other->kept > 0 || other->watches || other->contact.number;
     return in_use == other_in_use ? conn->active_ns < other->active_ns : other_in_use;
 }
 
@@ -552,8 +573,9 @@ static bool is_less_active(const struct conn *conn, const struct conn *other)
 static struct conn *find_eviction_victim(const struct io_thread *io)
 {
     struct conn *conn, *found = NULL;
-    TAILQ_FOREACH(conn, &io->conns, link) {
-        if (conn->state == CONN_DEAD || conn->displaced || atomic_load(&conn->caller.tenant->usage[io->index].evictions_due) == 0)
+    TAILQ_FOREACH (conn, &io->conns, link) {
+        if (conn->state == CONN_DEAD || conn->displaced ||
+            atomic_load(&conn->caller.tenant->usage[io->index].evictions_due) == 0)
             continue;
         if (!found || (conn->caller.tenant == found->caller.tenant && is_less_active(conn, found)))
             found = conn;
@@ -566,7 +588,8 @@ void conn_displace_surplus(struct io_thread *io)
     for (struct conn *conn; (conn = find_eviction_victim(io)) != NULL;) {
         atomic_fetch_sub(&conn->caller.tenant->usage[io->index].evictions_due, 1);
         conn->displaced = true;
-        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "close", "max_connections is reached, and this user has the most: another one gets this connection");
+        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "close",
+                 "max_connections is reached, and this user has the most: another one gets this connection");
         conn_drain(conn);
     }
 }

@@ -53,7 +53,8 @@ void conn_set_reply_position(struct conn *conn, size_t bytes, uint64_t position)
     awaiting->position = position > awaiting->position ? position : awaiting->position;
 }
 
-/** Returns true if the backup or journal has confirmed all `bytes` of pending output. Output before Hello needs no confirmation. */
+/** Returns true if the backup or journal has confirmed all `bytes` of pending output. Output before Hello needs no
+ *  confirmation. */
 static bool is_output_confirmed(struct conn *conn, size_t bytes)
 {
     struct awaiting *awaiting = &conn->awaiting;
@@ -243,7 +244,8 @@ void conn_count(struct conn *conn, const struct wire_request *request, enum mcom
     execute_record_stats(&conn->io->executor, request, &reply, payload_bytes);
 }
 
-void conn_answer_error(struct conn *conn, const struct wire_request *request, enum mcomp_status status, const char *text)
+void conn_answer_error(struct conn *conn, const struct wire_request *request, enum mcomp_status status,
+                       const char *text)
 {
     uint8_t *out = conn_reserve(conn, REPLY_SMALL_BYTES);
     if (out)
@@ -256,6 +258,7 @@ void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const c
     if (!log_limit_allow(&conn->io->log_limit, "conn"))
         return;
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 64];
-    snprintf(keys, sizeof keys, "client=%s code=%s", oplog_client_text(&conn->caller.client, client), status_name(code));
+    snprintf(keys, sizeof keys, "client=%s code=%s", oplog_client_text(&conn->caller.client, client),
+             status_name(code));
     log_line(LOG_WARN, "conn", op, keys, "%s", what);
 }

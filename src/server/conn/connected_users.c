@@ -14,8 +14,8 @@ enum { SUM_NODES, SUM_OTHERS, SUM_OWN };
 /** A user identified by a certificate. */
 struct known_user {
     uint64_t closed[TRAFFIC_KINDS]; /* Traffic of closed connections. */
-    uint32_t sum;                 /* Index of the total that this user counts toward. */
-    char name[];                  /* never changed */
+    uint32_t sum;                   /* Index of the total that this user counts toward. */
+    char name[];                    /* never changed */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. */
@@ -60,7 +60,8 @@ uint16_t connected_users_assign_number(const struct identity *identity)
 
 const char *connected_users_name(uint16_t number)
 {
-    return number ? known_users[number]->name : ""; /* no lock needed: an entry never changes once its number is known */
+    /* no lock needed: an entry never changes once its number is known */
+    return number ? known_users[number]->name : "";
 }
 
 /* ---- connections ---- */
@@ -125,7 +126,7 @@ void connected_users_for_each(uint64_t after, bool (*visit)(struct connected_use
 {
     struct connected_user *user;
     LOCK_GUARD(&lock);
-    TAILQ_FOREACH_REVERSE(user, &connections, connections, link)
+    TAILQ_FOREACH_REVERSE (user, &connections, connections, link)
         if (user->connection > after && !visit(user, arg))
             return;
 }
@@ -144,7 +145,7 @@ size_t connected_users_get_totals(struct user_totals sums[USERS_COUNTED_MAX + 2]
         for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
             sum->count[i] += known->closed[i];
     }
-    TAILQ_FOREACH(user, &connections, link) {
+    TAILQ_FOREACH (user, &connections, link) {
         struct user_totals *sum = user->client.who ? &sums[known_users[user->client.who]->sum] : NULL;
         for (uint32_t i = 0; sum && i < TRAFFIC_KINDS; i++)
             sum->count[i] += stat_get(&user->traffic.count[i]);
@@ -156,13 +157,15 @@ size_t connected_users_get_totals(struct user_totals sums[USERS_COUNTED_MAX + 2]
 
 void connected_users_fill_status(struct arena *arena, Mcomp__V1__StatusResult *result)
 {
-    Mcomp__V1__ConnectedUser *users = arena_alloc(arena, STATUS_USERS_MAX * sizeof *users), **list = arena_alloc(arena, STATUS_USERS_MAX * sizeof(void *));
+    Mcomp__V1__ConnectedUser *users = arena_alloc(arena, STATUS_USERS_MAX * sizeof *users),
+                             **list = arena_alloc(arena, STATUS_USERS_MAX * sizeof(void *));
     char(*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, STATUS_USERS_MAX * sizeof *addresses);
     size_t count = 0;
     if (!users || !list || !addresses)
         return;
     LOCK_GUARD(&lock);
-    for (const struct connected_user *user = TAILQ_FIRST(&connections); user && count < STATUS_USERS_MAX; user = TAILQ_NEXT(user, link), count++) {
+    for (const struct connected_user *user = TAILQ_FIRST(&connections); user && count < STATUS_USERS_MAX;
+         user = TAILQ_NEXT(user, link), count++) {
         users[count] = (Mcomp__V1__ConnectedUser)MCOMP__V1__CONNECTED_USER__INIT;
         users[count].user = user->client.who ? known_users[user->client.who]->name : (char *)"?";
         users[count].address = (char *)(uintptr_t)oplog_client_text(&user->client, addresses[count]);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An intrusive round-robin queue. Each tenant has its own FIFO, and the FIFOs are served one item at a time. It does no locking and no allocation. */
+/** An intrusive round-robin queue. Each tenant has its own FIFO, and the FIFOs are served one item at a time. It does
+ *  no locking and no allocation. */
 #ifndef SERVER_CONN_FAIR_QUEUE_H
 #define SERVER_CONN_FAIR_QUEUE_H
 

@@ -4,7 +4,8 @@
 #include "base/clock.h"
 #include "server/conn/io_thread.h"
 
-#define DELAY_NS UINT64_C(300000) /* A group is closed after about as long as a fast sync takes, so that the disks work while the thread does. */
+/* A group is closed after about as long as a fast sync takes, so that the disks work while the thread does. */
+#define DELAY_NS UINT64_C(300000)
 
 static void flush_cb(struct ev_loop *loop UNUSED, ev_check *watcher, int events UNUSED)
 {

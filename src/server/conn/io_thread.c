@@ -15,8 +15,8 @@
 #define DRAIN_NS 5000000000u /* Time that a stopping server gives clients to read their replies. */
 #define DRAIN_TICK_S 0.02    /* Tick interval while stopping. */
 #define TICK_S 1.
-#define DELAY_SAMPLE_S 0.1            /* Sampling interval for the scheduling delay. */
-#define RECLAIM_S 0.05         /* Interval for reclaiming buffers. */
+#define DELAY_SAMPLE_S 0.1 /* Sampling interval for the scheduling delay. */
+#define RECLAIM_S 0.05     /* Interval for reclaiming buffers. */
 
 /* ---- called by other threads ---- */
 
@@ -37,14 +37,16 @@ static bool has_confirmed_output(const struct io_thread *io)
     return false;
 }
 
-/** Sends a confirmed reply on behalf of a sleeping I/O thread, which is faster than waking it. Handles only a single waiting connection.
+/** Sends a confirmed reply on behalf of a sleeping I/O thread, which is faster than waking it. Handles only a single
+ *  waiting connection.
  *  Returns false if the thread must be woken. */
 static bool reply_for_sleeping_thread(struct io_thread *io)
 {
     if (pthread_mutex_trylock(&io->awake_lock) != 0)
         return false;
     struct conn *first = LIST_FIRST(&io->awaiting);
-    bool done = !has_confirmed_output(io) || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
+    bool done =
+        !has_confirmed_output(io) || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
     pthread_mutex_unlock(&io->awake_lock);
     return done;
 }
@@ -148,7 +150,8 @@ static void reclaim_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSE
 static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    bool stop = atomic_load(&io->stop); /* read the flag before new_conns, since no connection is added once it is set */
+    /* read the flag before new_conns, since no connection is added once it is set */
+    bool stop = atomic_load(&io->stop);
     pthread_mutex_lock(&io->inbox_lock);
     struct conn *arrival = TAILQ_FIRST(&io->new_conns);
     TAILQ_INIT(&io->new_conns);
@@ -262,7 +265,8 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
     uint64_t now_ns = clock_mono_ns();
     io->watch_polls++;
     time_slice_start(io);
-    /* If the time slice ends early, the next pass reaches the remaining connections, because watches that were just answered pause for a while. */
+    /* If the time slice ends early, the next pass reaches the remaining connections, because watches that were just
+     * answered pause for a while. */
     for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !time_slice_is_over(io); conn = next) {
         next = TAILQ_NEXT(conn, link);
         if (!conn->watches || conn_has_unsent(conn))
@@ -276,9 +280,9 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
 
 /* ---- startup and shutdown ---- */
 
-/* Some CPUs (AMD Zen 3) copy 15 times slower if the destination's page offset is 1 to 31 bytes past the source's. The most common read
- * copies a whole page to just after a short reply header. So these buffers start further into a page than malloc()'s do, and at a multiple
- * of 32, as the kernel's usually do. */
+/* Some CPUs (AMD Zen 3) copy 15 times slower if the destination's page offset is 1 to 31 bytes past the source's. The
+ * most common read copies a whole page to just after a short reply header. So these buffers start further into a page
+ * than malloc()'s do, and at a multiple of 32, as the kernel's usually do. */
 #define COPY_PAGE_BYTES 4096u
 #define BUFFER_OFFSET 64u
 

@@ -27,7 +27,8 @@ static void bind_unix_sockets(struct listeners *listeners)
     uint64_t random[2];
     if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random) {
         struct sockaddr_un address;
-        uint64_t number = (random[0] | 2u) & ~UINT64_C(1); /* an even number tells clients that the padded name is ours, too */
+        /* an even number tells clients that the padded name is ours, too */
+        uint64_t number = (random[0] | 2u) & ~UINT64_C(1);
         listeners->unix_fd = bind_unix_address(&address, unix_socket_address(&address, number));
         listeners->padded_unix_fd = listeners->unix_fd < 0 ? -1 : bind_unix_address(&address, sizeof address);
         if (listeners->padded_unix_fd >= 0) {
@@ -49,7 +50,8 @@ static void serve_http2(struct channel channel)
     gateway_adopt(channel, NULL, 0);
 }
 
-enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err)
+enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at,
+                                 uint32_t metrics_port, struct err *err)
 {
     *listeners = (struct listeners){.unix_fd = -1, .padded_unix_fd = -1};
     enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
@@ -68,7 +70,8 @@ bool listeners_are_exposed(const struct listeners *listeners, const struct confi
 {
     bool exposed = !tls_context_get_default() && listener_is_public(&listeners->listener);
     if (exposed)
-        log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
+        log_line(LOG_WARN, "secure", "start", "",
+                 "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
                  "cert --help)",
                  listeners->listener.text, config->path);
     return exposed;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The sockets that a memory server listens on: the node's address, a Unix socket for local clients, and the metrics port. */
+/** The sockets that a memory server listens on: the node's address, a Unix socket for local clients, and the metrics
+ *  port. */
 #ifndef SERVER_CONN_LISTENERS_H
 #define SERVER_CONN_LISTENERS_H
 
@@ -8,21 +9,23 @@
 
 /** Owned by main() or failover_run(), and used only on the main thread.
  *
- *  The Unix socket costs less CPU time than TCP. Clients learn its name from the Hello response over TCP. The name is random, so no other
- *  process can have bound it first, and it stays bound until this process exits. A client that connects to it while its TCP connection is
- *  up has therefore reached this process. Hello on the Unix socket must present a key that was sent with the name, so a firewall on the TCP
- *  port protects this socket too. */
+ *  The Unix socket costs less CPU time than TCP. Clients learn its name from the Hello response over TCP. The name is
+ *  random, so no other process can have bound it first, and it stays bound until this process exits. A client that
+ *  connects to it while its TCP connection is up has therefore reached this process. Hello on the Unix socket must
+ *  present a key that was sent with the name, so a firewall on the TCP port protects this socket too. */
 struct listeners {
     struct listener listener;
-    struct metrics *metrics;        /* NULL if disabled. */
-    int unix_fd;                    /* owned; -1 if there is no Unix socket, in which case clients use TCP */
-    int padded_unix_fd;             /* Like unix_fd, for the name padded with zero bytes, which is the only form that Node.js 20 can connect to. */
+    struct metrics *metrics; /* NULL if disabled. */
+    int unix_fd;             /* owned; -1 if there is no Unix socket, in which case clients use TCP */
+    /* Like unix_fd, for the name padded with zero bytes, which is the only form that Node.js 20 can connect to. */
+    int padded_unix_fd;
     uint64_t unix_socket, unix_key; /* Name and key as sent in HelloResult, or 0. */
 };
 
-/** Binds all sockets. Call it before touching memory, so that a port conflict is reported first. On success, the caller must call
- *  listeners_close(). */
-MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err);
+/** Binds all sockets. Call it before touching memory, so that a port conflict is reported first. On success, the caller
+ *  must call listeners_close(). */
+MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at,
+                                            uint32_t metrics_port, struct err *err);
 
 /** Returns true, and logs a warning, if the node is reachable from other hosts without authentication. */
 bool listeners_are_exposed(const struct listeners *listeners, const struct config *config);

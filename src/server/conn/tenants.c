@@ -44,7 +44,7 @@ static struct tenant *find_or_create(struct tenants *tenants, const char *text)
     uint32_t hash = crc32c(0, text, strlen(text));
     struct tenant_bucket *bucket = &tenants->bucket[hash % TENANT_BUCKETS];
     struct tenant *tenant;
-    LIST_FOREACH(tenant, bucket, link)
+    LIST_FOREACH (tenant, bucket, link)
         if (strcmp(tenant->name, text) == 0)
             return tenant;
     tenant = calloc(1, sizeof *tenant + tenants->io_threads * sizeof tenant->usage[0]);
@@ -117,7 +117,7 @@ static struct tenant *find_largest_locked(const struct tenants *tenants, uint32_
     *most = 0;
     for (uint32_t i = 0; i < TENANT_BUCKETS; i++) {
         struct tenant *tenant;
-        LIST_FOREACH(tenant, &tenants->bucket[i], link) {
+        LIST_FOREACH (tenant, &tenants->bucket[i], link) {
             uint32_t count = count_connections(tenants, tenant);
             if (count > *most) {
                 *most = count;
@@ -132,7 +132,8 @@ bool tenants_evict_for(struct tenants *tenants, const struct tenant *newcomer)
 {
     uint32_t most, from = 0;
     LOCK_GUARD(&tenants->lock);
-    struct tenant *largest = atomic_load(&tenants->evicting) < TENANTS_EVICTING_MAX ? find_largest_locked(tenants, &most) : NULL;
+    struct tenant *largest =
+        atomic_load(&tenants->evicting) < TENANTS_EVICTING_MAX ? find_largest_locked(tenants, &most) : NULL;
     if (!largest || !tenant_must_yield(most, count_connections(tenants, newcomer)))
         return false;
     for (uint32_t i = 1; i < tenants->io_threads; i++)

@@ -4,7 +4,8 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-#define IO_IN_FLIGHT_MAX 1024u /* Limit per I/O thread for a single tenant. Further tenants get half as many, a quarter, and so on. */
+/* Limit per I/O thread for a single tenant. Further tenants get half as many, a quarter, and so on. */
+#define IO_IN_FLIGHT_MAX 1024u
 
 static struct tenant_usage *tenant_usage_of(const struct conn *conn)
 {
@@ -42,7 +43,8 @@ void throttle_unpark(struct conn *conn)
 bool throttle_can_resume(const struct conn *conn)
 {
     const struct io_thread *io = conn->io;
-    return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) || TAILQ_FIRST(&io->large_frame_conns) == conn || io->in_flight == 0;
+    return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) ||
+           TAILQ_FIRST(&io->large_frame_conns) == conn || io->in_flight == 0;
 }
 
 bool throttle_can_admit(const struct conn *conn)

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Time slicing among the connections of an I/O thread.
  *
- *  Events are handled immediately until the thread has transferred TIME_SLICE_BYTES since it last polled. Connections with work left then join a
- *  queue that is served round-robin by tenant, for one slice between polls. A short request thus waits only a few slices, whatever other
- *  clients do. Under light load, no connection is queued. Call these functions only on the I/O thread. */
+ *  Events are handled immediately until the thread has transferred TIME_SLICE_BYTES since it last polled. Connections
+ *  with work left then join a queue that is served round-robin by tenant, for one slice between polls. A short request
+ *  thus waits only a few slices, whatever other clients do. Under light load, no connection is queued. Call these
+ *  functions only on the I/O thread. */
 #ifndef SERVER_CONN_TIME_SLICES_H
 #define SERVER_CONN_TIME_SLICES_H
 
@@ -11,9 +12,10 @@
 
 #include "server/conn/io_thread.h"
 
-#define TIME_SLICE_BYTES (512u << 10)  /* Length of a slice: under a millisecond even with TLS, but more than one receive, so that requests also run. */
-#define TIME_SLICE_EVENT_BYTES 2048u /* Cost of an event, in bytes transferred. */
-#define TIME_SLICE_KEY_BYTES 256u /* Cost of a request on the fast path for dictionaries. */
+/* Length of a slice: under a millisecond even with TLS, but more than one receive, so that requests also run. */
+#define TIME_SLICE_BYTES (512u << 10)
+#define TIME_SLICE_EVENT_BYTES 2048u   /* Cost of an event, in bytes transferred. */
+#define TIME_SLICE_KEY_BYTES 256u      /* Cost of a request on the fast path for dictionaries. */
 #define TIME_SLICE_REQUEST_BYTES 2048u /* Cost of a request on the general path. */
 
 /** Initializes time slicing. `serve` runs the pending work of a queued connection, and may free it. */
@@ -27,7 +29,8 @@ static inline uint64_t time_slice_bytes_moved(const struct io_thread *io)
 /** Starts a new slice. Call it just before or after polling for events. */
 void time_slice_start(struct io_thread *io);
 
-/** Handles an exhausted slice. If the thread has polled since the slice started, starts a new one and returns false. Otherwise returns true. */
+/** Handles an exhausted slice. If the thread has polled since the slice started, starts a new one and returns false.
+ *  Otherwise returns true. */
 bool time_slice_expire(struct io_thread *io);
 
 /** Returns true if the current slice is used up. */
@@ -48,7 +51,8 @@ void time_slice_enqueue(struct conn *conn);
 /** Returns true if this connection or another one of its tenant is queued. */
 bool time_slice_has_queued(const struct conn *conn);
 
-/** Charges an event of the connection. Returns true if the connection was queued, or false if the event should be handled now. */
+/** Charges an event of the connection. Returns true if the connection was queued, or false if the event should be
+ *  handled now. */
 static inline bool time_slice_defer(struct io_thread *io, struct conn *conn)
 {
     time_slice_charge(io, TIME_SLICE_EVENT_BYTES);

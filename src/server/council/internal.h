@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The components of a council member: poll.c queries the council, service.c answers queries, and voter.c votes. See docs/internals/replication.md.
+/** The components of a council member: poll.c queries the council, service.c answers queries, and voter.c votes. See
+ *  docs/internals/replication.md.
  *
  *  Everything runs on the member's event loop, except the `changed` callback of council_voter_open(). */
 #ifndef SERVER_COUNCIL_INTERNAL_H
@@ -15,17 +16,19 @@
 #include "net/tls/channel.h"
 #include "server/council/raft/consensus.h"
 
-/* ---- council_poll: long-polls the council's leader for this node's row of the role table, and discovers the leader ----
+/* ---- council_poll: long-polls the council's leader for this node's row of the role table, and discovers the leader
+ * ----
  *
- * The leader replies when there is a newer row or after 100 ms, and the next poll follows at once. If the leader is unresponsive or unknown, all voters are
- * polled: the leader replies with a row, and the others with the leader's node number. */
+ * The leader replies when there is a newer row or after 100 ms, and the next poll follows at once. If the leader is
+ * unresponsive or unknown, all voters are polled: the leader replies with a row, and the others with the leader's node
+ * number. */
 
 struct council_poll {
     /* Set by the owner. */
     const struct config *config; /* borrowed */
     uint32_t node;
     enum council_side side;
-    struct ev_loop *loop;        /* borrowed */
+    struct ev_loop *loop; /* borrowed */
     /** Fills in the next poll request, except for its token. */
     void (*fill)(void *arg, struct council_poll_request *request);
     /** Called with this node's row of the council's table, as sent by the leader. */
@@ -38,7 +41,7 @@ struct council_poll {
         uint64_t id; /* ID of the poll that this voter has not answered yet, or 0. */
         uint64_t sent_ns;
     } voter[CONSENSUS_VOTERS_MAX];
-    uint32_t leader;   /* The voter that last replied with a row, or UINT32_MAX. */
+    uint32_t leader; /* The voter that last replied with a row, or UINT32_MAX. */
     uint64_t last_id, token;
     bool paused;
     ev_timer tick;
@@ -63,15 +66,16 @@ void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader);
 /* ---- council_service: answers polls from other processes ---- */
 
 struct council_service {
-    const struct config *config;  /* borrowed */
-    struct ev_loop *loop;         /* borrowed */
-    struct council_voter *voter;  /* borrowed; NULL if this process is not a voter */
-    uint32_t leader;              /* The leader's node, or UINT32_MAX if unknown. Voters get it from Raft. */
+    const struct config *config;    /* borrowed */
+    struct ev_loop *loop;           /* borrowed */
+    struct council_voter *voter;    /* borrowed; NULL if this process is not a voter */
+    uint32_t leader;                /* The leader's node, or UINT32_MAX if unknown. Voters get it from Raft. */
     struct council_poller *pollers; /* owned; at most one for each process */
 };
 
 /** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `request` Request. */
-void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count);
+void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes,
+                            size_t count);
 
 /** Replies to the pending polls that have an update, or to all of them if `all` is set. Frees closed connections. */
 void council_service_send_replies(struct council_service *service, bool all);
@@ -84,10 +88,10 @@ void council_service_close(struct council_service *service);
 
 struct council_voter;
 
-/** Starts the voter of `node`. `changed` is called, on any thread, when the table or the leader changes. Errors: those of consensus_open()
- *  or, in a single-voter council, those of reading the table file. */
-MUST_CHECK enum mcomp_status council_voter_open(struct council_voter **voter, const struct config *config, uint32_t node, void (*changed)(void *arg), void *arg,
-                                                struct err *err);
+/** Starts the voter of `node`. `changed` is called, on any thread, when the table or the leader changes. Errors: those
+ *  of consensus_open() or, in a single-voter council, those of reading the table file. */
+MUST_CHECK enum mcomp_status council_voter_open(struct council_voter **voter, const struct config *config,
+                                                uint32_t node, void (*changed)(void *arg), void *arg, struct err *err);
 
 /** Returns a random nonzero ID for a process, primary epoch or term. Thread-safe. */
 uint64_t council_voter_random_id(void);
@@ -95,7 +99,8 @@ uint64_t council_voter_random_id(void);
 /** Stops and frees the voter. Accepts NULL. */
 void council_voter_close(struct council_voter *voter);
 
-/** Picks up a change of leader. Call it after `changed`, before any other voter function. Returns the leader's node, or UINT32_MAX if unknown. */
+/** Picks up a change of leader. Call it after `changed`, before any other voter function. Returns the leader's node, or
+ *  UINT32_MAX if unknown. */
 uint32_t council_voter_update_leader(struct council_voter *voter);
 
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node);

@@ -17,7 +17,9 @@
 #include "storage/segment/segment.h"
 
 #define NO_LEADER_WARN_TICKS 30u /* Ticks without a leader before a warning is logged. */
-#define STALE_LEADER_TICKS 50u /* Ticks of outdated table rows before we assume that a new council has formed. A partitioned leader steps down sooner. */
+/* Ticks of outdated table rows before we assume that a new council has formed. A partitioned leader steps down
+ * sooner. */
+#define STALE_LEADER_TICKS 50u
 
 #define UNRELATED_TEXT                                                                                                                                   \
     "the node's two processes have unrelated data, perhaps because one of them runs on an old disk: stop the process whose data is to be given up, run " \
@@ -33,7 +35,7 @@ struct pending_conn {
 
 struct council_member {
     struct council_member_options options;
-    struct ev_loop *loop;  /* owned */
+    struct ev_loop *loop; /* owned */
     pthread_t thread;
     bool started;
     ev_async wake;
@@ -41,24 +43,24 @@ struct council_member {
     ev_prepare prepare;
     struct council_poll poll;
     struct council_service service;
-    struct council_voter *voter;   /* owned; NULL if this process is not a voter */
-    uint32_t leaderless_ticks;        /* Ticks without a leader. */
-    uint32_t stale_ticks;    /* Consecutive ticks in which the leader's row was older than ours. */
+    struct council_voter *voter; /* owned; NULL if this process is not a voter */
+    uint32_t leaderless_ticks;   /* Ticks without a leader. */
+    uint32_t stale_ticks;        /* Consecutive ticks in which the leader's row was older than ours. */
     _Atomic bool stopping;
 
-    pthread_mutex_t lock;  /* Guards the fields below. */
-    uint64_t start_id;      /* Random ID of this run of the process. */
-    uint64_t generation;    /* Generation of this process's memory, reported in each poll. */
-    struct council_row row; /* Newest version of this node's row in the council's table. */
-    bool got_leader_row;          /* The leader has sent a row since the last tick. */
-    bool leader_is_stale;     /* The leader's last row was older than `row`. */
+    pthread_mutex_t lock;           /* Guards the fields below. */
+    uint64_t start_id;              /* Random ID of this run of the process. */
+    uint64_t generation;            /* Generation of this process's memory, reported in each poll. */
+    struct council_row row;         /* Newest version of this node's row in the council's table. */
+    bool got_leader_row;            /* The leader has sent a row since the last tick. */
+    bool leader_is_stale;           /* The leader's last row was older than `row`. */
     enum council_obstacle obstacle; /* From the leader's last reply. */
-    bool stop_announced;     /* See council_member_announce_stop(). */
-    bool is_loading;         /* The process must not propose START yet (council_member_options.loading). */
-    bool has_started;        /* The council has applied this process's START proposal. */
+    bool stop_announced;            /* See council_member_announce_stop(). */
+    bool is_loading;                /* The process must not propose START yet (council_member_options.loading). */
+    bool has_started;               /* The council has applied this process's START proposal. */
     enum council_kind proposal;
-    uint64_t proposal_entry; /* Log entry of the table row that the proposal is based on. */
-    struct pending_conn *pending;    /* owned */
+    uint64_t proposal_entry;          /* Log entry of the table row that the proposal is based on. */
+    struct pending_conn *pending;     /* owned */
     char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why there is no usable table row. */
 };
 
@@ -81,7 +83,8 @@ static void read_generation(struct council_member *member)
     const struct council_member_options *options = &member->options;
     struct segment_found found;
     struct err err;
-    if (segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, &err) != MCOMP_OK)
+    if (segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0),
+                     &found, &err) != MCOMP_OK)
         return;
     LOCK_GUARD(&member->lock);
     if (found.exists && !found.marked && !found.replaying)
@@ -94,7 +97,8 @@ static void read_generation(struct council_member *member)
 
 /* ---- rows and proposals ---- */
 
-/** Records this node's row of the council's table. It comes from the leader, or from this voter's own table, which may lag. */
+/** Records this node's row of the council's table. It comes from the leader, or from this voter's own table, which may
+ *  lag. */
 static void record_row(struct council_member *member, const struct council_row *row, bool from_leader)
 {
     LOCK_GUARD(&member->lock);
@@ -117,8 +121,8 @@ static void on_leader_row(void *arg, const struct council_row *row, enum council
     member->obstacle = obstacle;
 }
 
-/** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as a newly started
- *  server would. */
+/** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as
+ *  a newly started server would. */
 static void detect_new_council(struct council_member *member)
 {
     LOCK_GUARD(&member->lock);
@@ -129,11 +133,13 @@ static void detect_new_council(struct council_member *member)
         return;
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
-    member->options.copy.exists = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
+    /* a resync may have completed or started since the process started */
+    member->options.copy.exists = member->generation != COUNCIL_GENERATION_NONE;
     member->options.copy.history = member->options.copy.predecessor = 0;
     renew_start_id_locked(member);
-    log_line(LOG_WARN, "copies", "council", "",
-             "the council was reset, and no longer knows which process of each node has the newest data: this process rejoins");
+    log_line(
+        LOG_WARN, "copies", "council", "",
+        "the council was reset, and no longer knows which process of each node has the newest data: this process rejoins");
     member->options.changed(member->options.arg);
 }
 
@@ -208,7 +214,8 @@ bool council_member_partner_is_stopping(struct council_member *member)
 
 /* ---- the loop ---- */
 
-/** Runs the leader's duties: records this process's own poll and proposes log entries. Repeats once if a decision is waiting for a newer poll. */
+/** Runs the leader's duties: records this process's own poll and proposes log entries. Repeats once if a decision is
+ *  waiting for a newer poll. */
 static void run_leader(struct council_member *member)
 {
     struct council_leader *leader = council_voter_leader(member->voter);
@@ -248,7 +255,8 @@ static void process_changes(struct council_member *member)
         run_leader(member);
     const struct council_row row = council_voter_row(voter, member->options.node);
     if (leads)
-        on_leader_row(member, &row, council_leader_get_obstacle(council_voter_leader(voter), member->options.node, &row));
+        on_leader_row(member, &row,
+                      council_leader_get_obstacle(council_voter_leader(voter), member->options.node, &row));
     else
         record_row(member, &row, false);
     council_service_send_replies(&member->service, leads != led || member->service.leader != before);
@@ -269,8 +277,10 @@ static void update_status(struct council_member *member)
     else
         memcpy(reason, member->poll.wait_reason, sizeof reason);
     if (has_leader)
-        snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may be waiting for the other process. "
-                                      "Unless that is running, start that, or a new one if its machine is gone");
+        snprintf(
+            waits, sizeof waits,
+            "the council has not decided yet which process serves this node. It may be waiting for the other process. "
+            "Unless that is running, start that, or a new one if its machine is gone");
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);
@@ -282,10 +292,12 @@ static void update_status(struct council_member *member)
     if (changed) /* refresh the process's status */
         member->options.changed(member->options.arg);
     if (has_leader && member->leaderless_ticks >= NO_LEADER_WARN_TICKS)
-        log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u", member->service.leader);
+        log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u",
+                 member->service.leader);
     member->leaderless_ticks = has_leader ? 0 : member->leaderless_ticks + 1;
     if (member->leaderless_ticks == NO_LEADER_WARN_TICKS)
-        log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s", reason);
+        log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s",
+                 reason);
 }
 
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
@@ -310,7 +322,8 @@ static void dispatch_conn(struct council_member *member, struct pending_conn *pe
     if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN) {
         uint8_t *join = malloc(mcomp__copies__v1__join__get_packed_size(request->join));
         if (join && member->voter && pending->count == header + body) /* a voter sends nothing more before our reply */
-            council_voter_accept(member->voter, &pending->channel, join, mcomp__copies__v1__join__pack(request->join, join));
+            council_voter_accept(member->voter, &pending->channel, join,
+                                 mcomp__copies__v1__join__pack(request->join, join));
         else
             channel_close(&pending->channel);
         free(join);
@@ -320,7 +333,8 @@ static void dispatch_conn(struct council_member *member, struct pending_conn *pe
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
-/** Lets the process propose START. The generation is read first, so that the leader never gets the one from before the replay. */
+/** Lets the process propose START. The generation is read first, so that the leader never gets the one from before the
+ *  replay. */
 static void finish_loading(struct council_member *member)
 {
     read_generation(member);
@@ -402,20 +416,27 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
     if (!member->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
     init_loop(member);
-    member->poll = (struct council_poll){.config = config, .node = node, .side = side, .loop = member->loop,
-                                         .fill = fill_poll, .row = on_leader_row, .arg = member};
+    member->poll = (struct council_poll){.config = config,
+                                         .node = node,
+                                         .side = side,
+                                         .loop = member->loop,
+                                         .fill = fill_poll,
+                                         .row = on_leader_row,
+                                         .arg = member};
     enum mcomp_status code = council_poll_open(&member->poll, err);
     if (code == MCOMP_OK && side == COUNCIL_HOME && node < consensus_voters(config))
         code = council_voter_open(&member->voter, config, node, changed_cb, member, err);
     if (code != MCOMP_OK)
         return code;
-    member->service = (struct council_service){.config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX};
+    member->service =
+        (struct council_service){.config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX};
     int rc = pthread_create(&member->thread, NULL, council_member_main, member);
     member->started = rc == 0;
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread for the council");
 }
 
-enum mcomp_status council_member_open(struct council_member **out, const struct council_member_options *options, struct err *err)
+enum mcomp_status council_member_open(struct council_member **out, const struct council_member_options *options,
+                                      struct err *err)
 {
     struct council_member *member = calloc(1, sizeof *member);
     if (!member)
@@ -423,7 +444,8 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     member->options = *options;
     member->is_loading = options->loading != NULL;
     pthread_mutex_init(&member->lock, NULL);
-    snprintf(member->wait_reason, sizeof member->wait_reason, "the council has not been asked yet which process serves this node");
+    snprintf(member->wait_reason, sizeof member->wait_reason,
+             "the council has not been asked yet which process serves this node");
     enum mcomp_status code = start_member(member, err);
     if (code == MCOMP_OK)
         *out = member;

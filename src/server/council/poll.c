@@ -8,10 +8,13 @@
 #include "net/wire/wire.h"
 
 #define TICK_S 0.05
-#define LEADER_TIMEOUT_NS UINT64_C(250000000)  /* The leader holds replies for 100 ms. After this long, poll the other voters too. */
-#define SEARCH_INTERVAL_NS UINT64_C(100000000)    /* Interval for polling other voters while the leader is unknown. */
-#define IDLE_INTERVAL_NS UINT64_C(5000000000)    /* Interval while the leader is known; keeps connections ready for a failover. */
-#define RECONNECT_TIMEOUT_NS UINT64_C(1000000000) /* While seeking a leader, reconnect after this long: the voter's host may have lost the connection. */
+/* The leader holds replies for 100 ms. After this long, poll the other voters too. */
+#define LEADER_TIMEOUT_NS UINT64_C(250000000)
+#define SEARCH_INTERVAL_NS UINT64_C(100000000) /* Interval for polling other voters while the leader is unknown. */
+/* Interval while the leader is known; keeps connections ready for a failover. */
+#define IDLE_INTERVAL_NS UINT64_C(5000000000)
+/* While seeking a leader, reconnect after this long: the voter's host may have lost the connection. */
+#define RECONNECT_TIMEOUT_NS UINT64_C(1000000000)
 
 typedef Mcomp__Copies__V1__AskResult Result;
 
@@ -73,11 +76,13 @@ static bool may_poll(const struct council_poll *poll, uint32_t voter, uint64_t p
     return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].sent_ns + pause_ns;
 }
 
-/** Drops an open connection whose poll has timed out. Leaves handshakes alone, since a slow one would otherwise never complete. */
+/** Drops an open connection whose poll has timed out. Leaves handshakes alone, since a slow one would otherwise never
+ *  complete. */
 static void drop_if_unresponsive(struct council_poll *poll, uint32_t voter)
 {
     struct err err;
-    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 || clock_mono_ns() < poll->voter[voter].sent_ns + RECONNECT_TIMEOUT_NS)
+    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 ||
+        clock_mono_ns() < poll->voter[voter].sent_ns + RECONNECT_TIMEOUT_NS)
         return;
     err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
     dialler_drop(&poll->dialler, voter, &err);
@@ -87,14 +92,18 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 {
     struct council_poll *poll = watcher->data;
     uint32_t leader = poll->leader;
-    if (leader != UINT32_MAX && poll->voter[leader].id != 0 && clock_mono_ns() >= poll->voter[leader].sent_ns + LEADER_TIMEOUT_NS) {
+    if (leader != UINT32_MAX && poll->voter[leader].id != 0 &&
+        clock_mono_ns() >= poll->voter[leader].sent_ns + LEADER_TIMEOUT_NS) {
         snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u, which leads it, does not answer", leader);
         poll->leader = UINT32_MAX;
     }
     for (uint32_t i = 0; i < poll->voters; i++) {
         if (poll->leader == UINT32_MAX)
             drop_if_unresponsive(poll, i);
-        if (may_poll(poll, i, i == poll->leader ? 0 : poll->leader == UINT32_MAX ? SEARCH_INTERVAL_NS : IDLE_INTERVAL_NS))
+        if (may_poll(poll, i,
+                     i == poll->leader            ? 0
+                     : poll->leader == UINT32_MAX ? SEARCH_INTERVAL_NS
+                                                  : IDLE_INTERVAL_NS))
             send_poll(poll, i);
     }
 }
@@ -129,8 +138,12 @@ void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader)
 static void handle_row(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     const Mcomp__Copies__V1__Row *from = result->row;
-    const struct council_row row = {.entry = from->entry, .primary_epoch = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
-                                    .has_backup = from->has_backup, .had_backup = from->had_backup, .start_id = {from->home_start, from->second_start}};
+    const struct council_row row = {.entry = from->entry,
+                                    .primary_epoch = from->reign,
+                                    .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
+                                    .has_backup = from->has_backup,
+                                    .had_backup = from->had_backup,
+                                    .start_id = {from->home_start, from->second_start}};
     poll->leader = voter;
     poll->token = result->word;
     poll->wait_reason[0] = '\0';
@@ -158,9 +171,11 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct err err;
     Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, bytes, body);
     bool is_first = dialler_is_greeting(&poll->dialler, node);
-    const Result *result = response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_ASK ? response->ask : NULL;
+    const Result *result =
+        response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_ASK ? response->ask : NULL;
     if (!result) {
-        err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
+        err_set(&err, MCOMP_FAILED_PRECONDITION, "%s",
+                response && response->message[0] ? response->message : "it sends an unexpected answer");
         dialler_refuse(&poll->dialler, node, &err);
     } else {
         if (is_first) { /* polls that were queued while connecting are older than this reply */
@@ -184,22 +199,24 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     if (poll->leader == node)
         poll->leader = UINT32_MAX;
     if (poll->leader == UINT32_MAX)
-        snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u cannot be reached at %s: %.200s", node, poll->config->node[node].address.text,
-                 err->text);
+        snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u cannot be reached at %s: %.200s", node,
+                 poll->config->node[node].address.text, err->text);
 }
 
 /* ---- startup and shutdown ---- */
 
 enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
 {
-    const struct dialler_callbacks calls = {.build_greeting = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
     poll->leader = UINT32_MAX;
     poll->voters = consensus_voters(poll->config);
     snprintf(poll->wait_reason, sizeof poll->wait_reason, "it has not answered yet");
     ev_timer_init(&poll->tick, tick_cb, 0., TICK_S);
     poll->tick.data = poll;
     ev_timer_start(poll->loop, &poll->tick);
-    return dialler_open(&poll->dialler, poll->config, LOOKUP_HOME_PROCESSES, poll->loop, FRAME_OVERHEAD_BYTES, &calls, err);
+    return dialler_open(&poll->dialler, poll->config, LOOKUP_HOME_PROCESSES, poll->loop, FRAME_OVERHEAD_BYTES, &calls,
+                        err);
 }
 
 void council_poll_close(struct council_poll *poll)

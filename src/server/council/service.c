@@ -16,35 +16,42 @@ typedef Mcomp__Copies__V1__Response Response;
 struct council_poller {
     struct council_poller *next;
     struct council_service *service; /* borrowed */
-    struct stream stream;      /* The connection. Once it is closed, this struct is due to be freed. */
-    bool is_known;             /* The process has identified itself. */
-    bool is_pending;           /* The poll in `id` and `poll` has not been answered yet. */
+    struct stream stream;            /* The connection. Once it is closed, this struct is due to be freed. */
+    bool is_known;                   /* The process has identified itself. */
+    bool is_pending;                 /* The poll in `id` and `poll` has not been answered yet. */
     uint64_t id;
     struct council_poll_request poll;
 };
 
 /* ---- authentication ---- */
 
-static enum mcomp_status check_sender(const struct config *config, const struct identity *identity, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+static enum mcomp_status check_sender(const struct config *config, const struct identity *identity,
+                                      const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
     if (!sender)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the sender");
-    if (strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes || sender->segment_size != config->segment_size ||
-        sender->node >= GRID_NODES_MAX)
+    if (strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes ||
+        sender->segment_size != config->segment_size || sender->node >= GRID_NODES_MAX)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "this is grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the same mcomp.cfg", config->grid,
-                       config->nodes, config->segment_size);
+                       "this is grid \"%s\", with %" PRIu32 " nodes of %" PRIu64
+                       " bytes: give all processes the same mcomp.cfg",
+                       config->grid, config->nodes, config->segment_size);
     if (sender->node >= config_node_count(config))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has not joined this grid: give all processes the same mcomp.cfg", sender->node);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "node %" PRIu32 " has not joined this grid: give all processes the same mcomp.cfg",
+                       sender->node);
     if (identity && (identity->role != IDENTITY_NODE || identity->node != sender->node))
-        return err_set(err, MCOMP_PERMISSION_DENIED, "only the processes of node %" PRIu32 " may ask for it: give this one the node's own certificate",
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "only the processes of node %" PRIu32
+                       " may ask for it: give this one the node's own certificate",
                        sender->node);
     return MCOMP_OK;
 }
 
 /* ---- replies ---- */
 
-static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_poll_request *request)
+static struct outgoing *build_reply(const struct council_service *service, uint64_t id,
+                                    const struct council_poll_request *request)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
@@ -62,7 +69,8 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         row.second_start = from.start_id[COUNCIL_SECOND];
         result.row = &row;
         result.word = council_leader_next_token(leader);
-        result.obstacle = (Mcomp__Copies__V1__AskResult__Obstacle)council_leader_get_obstacle(leader, request->node, &from);
+        result.obstacle =
+            (Mcomp__Copies__V1__AskResult__Obstacle)council_leader_get_obstacle(leader, request->node, &from);
     } else {
         if (service->voter && service->leader == UINT32_MAX)
             council_voter_explain_no_leader(service->voter, waits);
@@ -92,7 +100,8 @@ static bool has_update(const struct council_service *service, const struct counc
     const struct council_leader *leader = council_voter_leader(service->voter);
     if (!leader)
         return !service->voter || service->leader != UINT32_MAX;
-    return council_voter_row(service->voter, request->node).entry > request->seen_entry || council_leader_is_waiting_for(leader, request->node, request->side);
+    return council_voter_row(service->voter, request->node).entry > request->seen_entry ||
+           council_leader_is_waiting_for(leader, request->node, request->side);
 }
 
 /** Sends an error, as far as the socket accepts it, and closes the connection. */
@@ -135,13 +144,16 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
     request->proposal = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     poller->id = id;
     poller->is_pending = true;
-    bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, request) : service->voter && service->leader == UINT32_MAX;
+    bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, request)
+                                                         : service->voter && service->leader == UINT32_MAX;
     if (!can_wait || from->sender) /* otherwise hold the reply until something changes */
         send_reply(poller);
 }
 
-/** Validates the sender in a connection's first message, and closes older connections from the same side of that node. */
-static enum mcomp_status admit_poller(struct council_poller *poller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+/** Validates the sender in a connection's first message, and closes older connections from the same side of that
+ *  node. */
+static enum mcomp_status admit_poller(struct council_poller *poller, const Mcomp__Copies__V1__Sender *sender,
+                                      struct err *err)
 {
     if (poller->is_known)
         return MCOMP_OK;
@@ -163,9 +175,10 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     struct council_poller *poller = arg;
     struct err err;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
-    enum mcomp_status code = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
-                                 ? admit_poller(poller, request->ask->sender, &err)
-                                 : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
+    enum mcomp_status code =
+        request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
+            ? admit_poller(poller, request->ask->sender, &err)
+            : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
     if (code == MCOMP_OK)
         handle_poll(poller, request->id, request->ask);
     else
@@ -178,7 +191,8 @@ static void ended_cb(void *arg UNUSED, const struct err *err UNUSED)
 {
 }
 
-void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count)
+void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes,
+                            size_t count)
 {
     static const struct stream_calls calls = {.frame = frame_cb, .ended = ended_cb};
     struct council_poller *poller = calloc(1, sizeof *poller);

@@ -19,9 +19,10 @@
 #include "base/log.h"
 
 #define PROCESS_TIMEOUT_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
-/* Ticks of the timeout that a new leader treats as already elapsed, since healthy processes have been seeking it since the old leader failed. */
+/* Ticks of the timeout that a new leader treats as already elapsed, since healthy processes have been seeking it since
+ * the old leader failed. */
 #define ELAPSED_TICKS 4u
-#define CHECKSUM_BYTES 4u               /* Size of the checksum that follows the table in its file. */
+#define CHECKSUM_BYTES 4u /* Size of the checksum that follows the table in its file. */
 #define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
 
 struct council_voter {
@@ -29,16 +30,16 @@ struct council_voter {
     uint32_t node;
     void (*changed)(void *arg);
     void *arg;
-    struct consensus *consensus; /* owned; NULL in a single-voter council, which keeps the table in a file */
-    char file[GRID_NAME_BYTES_MAX + 16]; /* Name of the table file. */
-    bool logged_error;             /* A write error has been logged. */
+    struct consensus *consensus;           /* owned; NULL in a single-voter council, which keeps the table in a file */
+    char file[GRID_NAME_BYTES_MAX + 16];   /* Name of the table file. */
+    bool logged_error;                     /* A write error has been logged. */
     struct council_leader *council_leader; /* owned; NULL unless this voter is the leader */
-    uint64_t leader_change_seen;             /* Value of `leader_changes` when council_leader was created. */
+    uint64_t leader_change_seen;           /* Value of `leader_changes` when council_leader was created. */
 
     pthread_mutex_t lock;       /* Guards the fields below. */
     struct council_table table; /* owned */
     uint32_t leader;            /* The leader's node, or UINT32_MAX if unknown. */
-    uint64_t leader_changes;             /* Incremented on each change of leader, including a re-election. */
+    uint64_t leader_changes;    /* Incremented on each change of leader, including a re-election. */
 };
 
 uint64_t council_voter_random_id(void)
@@ -109,9 +110,11 @@ static enum mcomp_status read_table(struct council_voter *voter, struct err *err
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
     else if (code == MCOMP_OK && (bytes == 0 || le32_get(content + bytes) != crc32c(0, content, bytes) ||
                                   !council_table_decode(&voter->table, content, bytes)))
-        code = err_set(err, MCOMP_DATA_LOSS,
-                       "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
-                       "processes have them, remove it", path);
+        code = err_set(
+            err, MCOMP_DATA_LOSS,
+            "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
+            "processes have them, remove it",
+            path);
     free(content);
     return code;
 }
@@ -163,7 +166,8 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
         voter->council_leader = NULL;
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
-        voter->council_leader = council_leader_create(config_node_count(voter->config), VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random_id());
+        voter->council_leader = council_leader_create(config_node_count(voter->config), VOTER_TICK_NS,
+                                                      PROCESS_TIMEOUT_NS, council_voter_random_id());
         voter->leader_change_seen = leader_changes;
         for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
             council_leader_tick(voter->council_leader);
@@ -237,17 +241,24 @@ static enum mcomp_status start_voter(struct council_voter *voter, struct err *er
         return read_table(voter, err);
     }
     snprintf(directory, sizeof directory, "%s/%s.%" PRIu32 ".council", config->state, config->grid, voter->node);
-    const struct consensus_options options = {.config = config, .self = voter->node, .directory = directory,
-                                              .entry = entry_cb, .save = save_cb, .load = load_cb, .leader = leader_cb, .arg = voter};
+    const struct consensus_options options = {.config = config,
+                                              .self = voter->node,
+                                              .directory = directory,
+                                              .entry = entry_cb,
+                                              .save = save_cb,
+                                              .load = load_cb,
+                                              .leader = leader_cb,
+                                              .arg = voter};
     return consensus_open(&voter->consensus, &options, err);
 }
 
-enum mcomp_status council_voter_open(struct council_voter **out, const struct config *config, uint32_t node, void (*changed)(void *arg), void *arg,
-                                     struct err *err)
+enum mcomp_status council_voter_open(struct council_voter **out, const struct config *config, uint32_t node,
+                                     void (*changed)(void *arg), void *arg, struct err *err)
 {
     struct council_voter *voter = malloc(sizeof *voter);
     if (voter)
-        *voter = (struct council_voter){.config = config, .node = node, .changed = changed, .arg = arg, .leader = UINT32_MAX};
+        *voter = (struct council_voter){
+            .config = config, .node = node, .changed = changed, .arg = arg, .leader = UINT32_MAX};
     if (!voter || !council_table_open(&voter->table, config->nodes)) {
         free(voter);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's table");

@@ -45,13 +45,15 @@ static enum mcomp_status start_thread(struct blocking_pool *pool, struct err *er
 
 static bool has_capacity(const unsigned running[BLOCKING_SPEEDS], unsigned threads, enum blocking_speed speed)
 {
-    return running[BLOCKING_QUICK] + running[BLOCKING_SLOW] < threads && (speed == BLOCKING_QUICK || running[BLOCKING_SLOW] < threads - threads / 4);
+    return running[BLOCKING_QUICK] + running[BLOCKING_SLOW] < threads &&
+           (speed == BLOCKING_QUICK || running[BLOCKING_SLOW] < threads - threads / 4);
 }
 
 /** Returns the group's task that may start now, or NULL. If both kinds are waiting, they share the threads. */
 static struct blocking_task *select_task(const struct blocking_pool *pool, const struct blocking_group *group)
 {
-    enum blocking_speed speed = group->running[BLOCKING_SLOW] < group->running[BLOCKING_QUICK] ? BLOCKING_SLOW : BLOCKING_QUICK;
+    enum blocking_speed speed =
+        group->running[BLOCKING_SLOW] < group->running[BLOCKING_QUICK] ? BLOCKING_SLOW : BLOCKING_QUICK;
     for (unsigned i = 0; i < BLOCKING_SPEEDS; i++, speed = speed == BLOCKING_SLOW ? BLOCKING_QUICK : BLOCKING_SLOW)
         if (!TAILQ_EMPTY(&group->waiting[speed]) && has_capacity(pool->running, BLOCKING_THREADS_MAX, speed) &&
             has_capacity(group->running, BLOCKING_GROUP_THREADS_MAX, speed))
@@ -101,7 +103,8 @@ static void start_tasks(struct blocking_pool *pool)
     }
 }
 
-enum mcomp_status blocking_submit(struct blocking_pool *pool, struct blocking_group *group, struct blocking_task *task, struct err *err)
+enum mcomp_status blocking_submit(struct blocking_pool *pool, struct blocking_group *group, struct blocking_task *task,
+                                  struct err *err)
 {
     enum mcomp_status status = pool->thread_count > 0 || pool->is_stopped ? MCOMP_OK : start_thread(pool, err);
     if (status != MCOMP_OK)

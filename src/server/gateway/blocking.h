@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The worker threads on which the gateway makes blocking calls. They start on demand. For the gateway's thread only. */
+/** The worker threads on which the gateway makes blocking calls. They start on demand. For the gateway's thread
+ *  only. */
 #ifndef SERVER_GATEWAY_BLOCKING_H
 #define SERVER_GATEWAY_BLOCKING_H
 
@@ -13,7 +14,8 @@
 #define BLOCKING_THREADS_MAX 32u
 #define BLOCKING_GROUP_THREADS_MAX 4u
 
-/** Slow tasks never get the last thread of their group, nor the last quarter of all threads, so quick ones always advance. */
+/** Slow tasks never get the last thread of their group, nor the last quarter of all threads, so quick ones always
+ *  advance. */
 enum blocking_speed { BLOCKING_QUICK, BLOCKING_SLOW, BLOCKING_SPEEDS };
 
 struct blocking_task {
@@ -51,14 +53,16 @@ struct blocking_pool {
 
 void blocking_pool_init(struct blocking_pool *pool, struct ev_loop *loop);
 
-/** Starts no further work, and calls no further `done` function. Never waits for a task. Returns false if one is still running; the pool
- *  must then stay allocated until the process exits. */
+/** Starts no further work, and calls no further `done` function. Never waits for a task. Returns false if one is still
+ *  running; the pool must then stay allocated until the process exits. */
 MUST_CHECK bool blocking_pool_stop(struct blocking_pool *pool);
 
 void blocking_group_init(struct blocking_group *group);
 
-/** Queues a task, whose first three fields are set. Never calls back. Errors: those of pthread_create(3), if the pool has no thread at all. */
-MUST_CHECK enum mcomp_status blocking_submit(struct blocking_pool *pool, struct blocking_group *group, struct blocking_task *task, struct err *err);
+/** Queues a task, whose first three fields are set. Never calls back. Errors: those of pthread_create(3), if the pool
+ *  has no thread at all. */
+MUST_CHECK enum mcomp_status blocking_submit(struct blocking_pool *pool, struct blocking_group *group,
+                                             struct blocking_task *task, struct err *err);
 
 /** Removes a task that is waiting. */
 void blocking_withdraw(struct blocking_pool *pool, struct blocking_task *task);

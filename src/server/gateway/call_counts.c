@@ -23,7 +23,8 @@ void call_counts_add(const struct method *method, enum mcomp_status status)
     atomic_fetch_add_explicit(&counts[row][status], 1, memory_order_relaxed);
 }
 
-void call_counts_visit(void (*visit)(void *arg, const char *method, enum mcomp_status status, uint64_t count), void *arg)
+void call_counts_visit(void (*visit)(void *arg, const char *method, enum mcomp_status status, uint64_t count),
+                       void *arg)
 {
     const char *path;
     for (size_t row = 0; row <= METHODS_MAX && (path = atomic_load(&paths[row])); row++) {

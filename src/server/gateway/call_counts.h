@@ -13,6 +13,7 @@ struct method;
 void call_counts_add(const struct method *method, enum mcomp_status status);
 
 /** Calls `visit` for each count that is not 0. `method` is "package.Service/Method", or "unknown". Thread-safe. */
-void call_counts_visit(void (*visit)(void *arg, const char *method, enum mcomp_status status, uint64_t count), void *arg);
+void call_counts_visit(void (*visit)(void *arg, const char *method, enum mcomp_status status, uint64_t count),
+                       void *arg);
 
 #endif

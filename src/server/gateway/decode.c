@@ -27,19 +27,23 @@ static enum mcomp_status decode_fields(struct decoder *decoder, ProtobufCMessage
 
 static enum mcomp_status report_malformed(const struct decoder *decoder, const ProtobufCMessage *message)
 {
-    return err_set(decoder->err, MCOMP_INTERNAL, "the request is not a valid %s: generate the client from the server's .proto file", message->descriptor->name);
+    return err_set(decoder->err, MCOMP_INTERNAL,
+                   "the request is not a valid %s: generate the client from the server's .proto file",
+                   message->descriptor->name);
 }
 
 static enum mcomp_status report_invalid(const struct decoder *decoder, struct target target, const char *problem)
 {
-    return err_set(decoder->err, MCOMP_INVALID_ARGUMENT, "%s.%s %s", target.message->descriptor->short_name, target.field->name, problem);
+    return err_set(decoder->err, MCOMP_INVALID_ARGUMENT, "%s.%s %s", target.message->descriptor->short_name,
+                   target.field->name, problem);
 }
 
 static void *allocate(const struct decoder *decoder, size_t bytes)
 {
     void *memory = decoder->allocator->alloc(decoder->allocator->allocator_data, bytes);
     if (!memory)
-        err_set(decoder->err, MCOMP_RESOURCE_EXHAUSTED, "the gateway has no memory left for this request: send less at a time, or raise server.max_buffers");
+        err_set(decoder->err, MCOMP_RESOURCE_EXHAUSTED,
+                "the gateway has no memory left for this request: send less at a time, or raise server.max_buffers");
     return memory;
 }
 
@@ -71,7 +75,8 @@ static size_t member_bytes(ProtobufCType type)
     }
 }
 
-/** Appends a zeroed element to a repeated field, whose capacity is always a power of two. Returns NULL if there is no memory. */
+/** Appends a zeroed element to a repeated field, whose capacity is always a power of two. Returns NULL if there is no
+ *  memory. */
 static void *append_element(const struct decoder *decoder, void *member, size_t *count, size_t bytes)
 {
     uint8_t *elements;
@@ -86,11 +91,13 @@ static void *append_element(const struct decoder *decoder, void *member, size_t 
     return memset(elements + (*count)++ * bytes, 0, bytes);
 }
 
-/** Returns where to store the next value of a field, or NULL if there is no memory. It holds the field's previous value, or zeros. */
+/** Returns where to store the next value of a field, or NULL if there is no memory. It holds the field's previous
+ *  value, or zeros. */
 static void *select_member(const struct decoder *decoder, struct target target)
 {
     const ProtobufCFieldDescriptor *field = target.field;
-    void *member = (char *)target.message + field->offset, *quantifier = (char *)target.message + field->quantifier_offset;
+    void *member = (char *)target.message + field->offset,
+         *quantifier = (char *)target.message + field->quantifier_offset;
     if (field->label == PROTOBUF_C_LABEL_REPEATED)
         return append_element(decoder, member, quantifier, member_bytes(field->type));
     if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) && *(uint32_t *)quantifier != field->id) {
@@ -112,7 +119,8 @@ static bool take_delimited(struct varint_cursor *in, struct varint_cursor *conte
     return true;
 }
 
-static enum mcomp_status decode_integer(const struct decoder *decoder, struct target target, void *member, uint64_t value)
+static enum mcomp_status decode_integer(const struct decoder *decoder, struct target target, void *member,
+                                        uint64_t value)
 {
     const ProtobufCFieldDescriptor *field = target.field;
     if (field->type == PROTOBUF_C_TYPE_BOOL)
@@ -124,7 +132,8 @@ static enum mcomp_status decode_integer(const struct decoder *decoder, struct ta
     else if (field->type != PROTOBUF_C_TYPE_INT64 && value > INT32_MAX)
         return report_invalid(decoder, target, "must be between 0 and 2147483647");
     if (field->type == PROTOBUF_C_TYPE_ENUM && !protobuf_c_enum_descriptor_get_value(field->descriptor, (int)value))
-        return err_set(decoder->err, MCOMP_UNIMPLEMENTED, "this server does not know the value %" PRIu64 " of %s.%s: upgrade the servers first", value,
+        return err_set(decoder->err, MCOMP_UNIMPLEMENTED,
+                       "this server does not know the value %" PRIu64 " of %s.%s: upgrade the servers first", value,
                        target.message->descriptor->short_name, field->name);
     uint32_t narrow = (uint32_t)value;
     if (member_bytes(field->type) == sizeof value)
@@ -134,7 +143,8 @@ static enum mcomp_status decode_integer(const struct decoder *decoder, struct ta
     return MCOMP_OK;
 }
 
-static enum mcomp_status decode_bytes(const struct decoder *decoder, struct target target, ProtobufCBinaryData *member, struct varint_cursor content)
+static enum mcomp_status decode_bytes(const struct decoder *decoder, struct target target, ProtobufCBinaryData *member,
+                                      struct varint_cursor content)
 {
     size_t bytes = (size_t)(content.end - content.at);
     if ((target.field->flags & FIELD_FLAG_TEXT) && text_utf8_prefix((const char *)content.at, bytes) != bytes)
@@ -144,7 +154,8 @@ static enum mcomp_status decode_bytes(const struct decoder *decoder, struct targ
 }
 
 /** Several occurrences of a message field are merged, as protobuf requires. */
-static enum mcomp_status decode_nested(struct decoder *decoder, struct target target, void *member, struct varint_cursor content)
+static enum mcomp_status decode_nested(struct decoder *decoder, struct target target, void *member,
+                                       struct varint_cursor content)
 {
     ProtobufCMessage *nested;
     memcpy(&nested, member, sizeof(ProtobufCMessage *));
@@ -168,8 +179,8 @@ static ProtobufCWireType wire_type_of(ProtobufCType type)
     case PROTOBUF_C_TYPE_DOUBLE:
         return PROTOBUF_C_WIRE_TYPE_64BIT;
     default:
-        MC_ASSERT(type == PROTOBUF_C_TYPE_INT32 || type == PROTOBUF_C_TYPE_INT64 || type == PROTOBUF_C_TYPE_SINT64 || type == PROTOBUF_C_TYPE_BOOL ||
-                  type == PROTOBUF_C_TYPE_ENUM);
+        MC_ASSERT(type == PROTOBUF_C_TYPE_INT32 || type == PROTOBUF_C_TYPE_INT64 || type == PROTOBUF_C_TYPE_SINT64 ||
+                  type == PROTOBUF_C_TYPE_BOOL || type == PROTOBUF_C_TYPE_ENUM);
         return PROTOBUF_C_WIRE_TYPE_VARINT;
     }
 }
@@ -178,7 +189,8 @@ static enum mcomp_status count_field(struct decoder *decoder)
 {
     if (++decoder->fields <= DECODE_FIELDS_MAX)
         return MCOMP_OK;
-    return err_set(decoder->err, MCOMP_RESOURCE_EXHAUSTED, "the request has more than %u fields: send less at a time", DECODE_FIELDS_MAX);
+    return err_set(decoder->err, MCOMP_RESOURCE_EXHAUSTED, "the request has more than %u fields: send less at a time",
+                   DECODE_FIELDS_MAX);
 }
 
 static enum mcomp_status decode_value(struct decoder *decoder, struct target target, struct varint_cursor *in)
@@ -190,9 +202,11 @@ static enum mcomp_status decode_value(struct decoder *decoder, struct target tar
         return MCOMP_RESOURCE_EXHAUSTED;
     switch (target.field->type) {
     case PROTOBUF_C_TYPE_MESSAGE:
-        return take_delimited(in, &content) ? decode_nested(decoder, target, member, content) : report_malformed(decoder, target.message);
+        return take_delimited(in, &content) ? decode_nested(decoder, target, member, content)
+                                            : report_malformed(decoder, target.message);
     case PROTOBUF_C_TYPE_BYTES:
-        return take_delimited(in, &content) ? decode_bytes(decoder, target, member, content) : report_malformed(decoder, target.message);
+        return take_delimited(in, &content) ? decode_bytes(decoder, target, member, content)
+                                            : report_malformed(decoder, target.message);
     case PROTOBUF_C_TYPE_DOUBLE:
         if ((size_t)(in->end - in->at) < sizeof value)
             return report_malformed(decoder, target.message);
@@ -201,7 +215,8 @@ static enum mcomp_status decode_value(struct decoder *decoder, struct target tar
         memcpy(member, &value, sizeof value);
         return MCOMP_OK;
     default:
-        return varint_take(in, &value) ? decode_integer(decoder, target, member, value) : report_malformed(decoder, target.message);
+        return varint_take(in, &value) ? decode_integer(decoder, target, member, value)
+                                       : report_malformed(decoder, target.message);
     }
 }
 
@@ -223,11 +238,14 @@ static enum mcomp_status decode_fields(struct decoder *decoder, ProtobufCMessage
     enum mcomp_status status = MCOMP_OK;
     while (status == MCOMP_OK && in.at < in.end) {
         uint64_t tag;
-        if (!varint_take(&in, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_NUMBER_MAX || (tag & 7) > PROTOBUF_C_WIRE_TYPE_32BIT)
+        if (!varint_take(&in, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_NUMBER_MAX ||
+            (tag & 7) > PROTOBUF_C_WIRE_TYPE_32BIT)
             return report_malformed(decoder, message);
-        struct target target = {message, protobuf_c_message_descriptor_get_field(message->descriptor, (unsigned)(tag >> 3))};
+        struct target target = {message,
+                                protobuf_c_message_descriptor_get_field(message->descriptor, (unsigned)(tag >> 3))};
         if (!target.field) /* skipping it could mean ignoring a condition */
-            return err_set(decoder->err, MCOMP_UNIMPLEMENTED, "this server does not know field %" PRIu64 " of %s: upgrade the servers first", tag >> 3,
+            return err_set(decoder->err, MCOMP_UNIMPLEMENTED,
+                           "this server does not know field %" PRIu64 " of %s: upgrade the servers first", tag >> 3,
                            message->descriptor->short_name);
         if ((tag & 7) == wire_type_of(target.field->type))
             status = decode_value(decoder, target, &in);
@@ -239,8 +257,9 @@ static enum mcomp_status decode_fields(struct decoder *decoder, ProtobufCMessage
     return status;
 }
 
-enum mcomp_status decode_request(ProtobufCMessage **request, const ProtobufCMessageDescriptor *descriptor, const uint8_t *data, size_t bytes,
-                                 const ProtobufCAllocator *allocator, struct err *err)
+enum mcomp_status decode_request(ProtobufCMessage **request, const ProtobufCMessageDescriptor *descriptor,
+                                 const uint8_t *data, size_t bytes, const ProtobufCAllocator *allocator,
+                                 struct err *err)
 {
     struct decoder decoder = {.allocator = allocator, .err = err};
     *request = create_message(&decoder, descriptor);

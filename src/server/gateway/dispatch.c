@@ -14,12 +14,14 @@
 #define DEFAULT_TIMEOUT_MS 10000u
 #define REPLY_MARGIN_MS_MAX 100u
 
-/* Calls that wait for a timer or a worker thread at shutdown never finish. This keeps their memory reachable for leak checkers. */
+/* Calls that wait for a timer or a worker thread at shutdown never finish. This keeps their memory reachable for leak
+ * checkers. */
 static struct dispatcher *destroyed_dispatcher __attribute__((used));
 
 /* ---- starting a call ---- */
 
-static void refuse(struct grpc_stream *stream, const struct method *method, enum mcomp_status status, const char *message)
+static void refuse(struct grpc_stream *stream, const struct method *method, enum mcomp_status status,
+                   const char *message)
 {
     call_counts_add(method, status);
     grpc_stream_finish(stream, status, message, true);
@@ -28,11 +30,14 @@ static void refuse(struct grpc_stream *stream, const struct method *method, enum
 static void refuse_unknown_method(struct grpc_stream *stream, const char *path)
 {
     char quoted[TEXT_QUOTE_BYTES], message[ERR_TEXT_BYTES];
-    snprintf(message, sizeof message, "this server does not know the method %s: check its name, or upgrade the servers first", text_quote(path, quoted));
+    snprintf(message, sizeof message,
+             "this server does not know the method %s: check its name, or upgrade the servers first",
+             text_quote(path, quoted));
     refuse(stream, NULL, MCOMP_UNIMPLEMENTED, message);
 }
 
-/** The deadline is a little before the caller's, so that the caller learns the cause and the outcome before it gives up. */
+/** The deadline is a little before the caller's, so that the caller learns the cause and the outcome before it gives
+ *  up. */
 static void set_deadline(struct rpc *rpc, uint32_t timeout_ms)
 {
     uint32_t margin_ms = timeout_ms / 16 < REPLY_MARGIN_MS_MAX ? timeout_ms / 16 : REPLY_MARGIN_MS_MAX;
@@ -68,7 +73,8 @@ static void run_handler(struct rpc *rpc, const struct grpc_request *request)
     ProtobufCMessage *message;
     struct err err;
     rpc->encoded_request = grpc_stream_take_message(rpc->stream);
-    if (decode_request(&message, rpc->method->request, rpc->encoded_request, request->bytes, &allocator, &err) != MCOMP_OK)
+    if (decode_request(&message, rpc->method->request, rpc->encoded_request, request->bytes, &allocator, &err) !=
+        MCOMP_OK)
         rpc_fail(rpc, err.code, "%s", err.text);
     else if (attach_caller(rpc, request->caller))
         rpc->method->handler(rpc, message);
@@ -82,7 +88,8 @@ static void start_call(void *arg, struct grpc_stream *stream, const struct grpc_
         return;
     }
     if (request->caller->role == IDENTITY_NODE && !(method->flags & METHOD_FOR_NODES)) {
-        refuse(stream, method, MCOMP_PERMISSION_DENIED, "a node's certificate may call only the health service: use a user's or an administrator's");
+        refuse(stream, method, MCOMP_PERMISSION_DENIED,
+               "a node's certificate may call only the health service: use a user's or an administrator's");
         return;
     }
     struct rpc *rpc = rpc_create(arg, method, stream);
@@ -125,7 +132,8 @@ static void on_wake(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
     ev_idle_stop(loop, watcher);
 }
 
-/** The transport may call back while it flushes, after the clients' queues were flushed. Another iteration of the loop sends what that has submitted. */
+/** The transport may call back while it flushes, after the clients' queues were flushed. Another iteration of the loop
+ *  sends what that has submitted. */
 static void wake(struct dispatcher *dispatcher)
 {
     ev_idle_start(dispatcher->loop, &dispatcher->wake);
@@ -155,8 +163,12 @@ struct dispatcher *dispatcher_create(struct ev_loop *loop, const struct config *
         return NULL;
     }
     *dispatcher = (struct dispatcher){.loop = loop, .config = config, .node = node};
-    dispatcher->service = (struct grpc_service){
-        .arg = dispatcher, .takes_stream = takes_stream, .start = start_call, .receive = on_message, .drained = on_drained, .cancelled = on_cancelled};
+    dispatcher->service = (struct grpc_service){.arg = dispatcher,
+                                                .takes_stream = takes_stream,
+                                                .start = start_call,
+                                                .receive = on_message,
+                                                .drained = on_drained,
+                                                .cancelled = on_cancelled};
     user_clients_init(&dispatcher->clients, loop, config, resource_cache_free);
     blocking_pool_init(&dispatcher->pool, loop);
     blocking_group_init(&dispatcher->fetches);
@@ -184,7 +196,7 @@ void dispatcher_fail_calls(struct dispatcher *dispatcher)
 {
     struct rpc *rpc;
     dispatcher->is_shutting_down = true;
-    LIST_FOREACH(rpc, &dispatcher->calls, link)
+    LIST_FOREACH (rpc, &dispatcher->calls, link)
         rpc_abort(rpc, MCOMP_UNAVAILABLE, "the server shut down before the call was complete", rpc->is_awaiting_lookup);
     rpc_interrupt_all(&dispatcher->calls, true);
 }

@@ -22,8 +22,10 @@
 #define ARRIVAL_BYTES 16384u        /* what each of them counts, besides its input */
 
 #define STARTING_TEXT "the node is starting: connect to another node"
-#define JOINING_TEXT "this process is waiting to join the grid: connect to another node, and see 'mcomp status' for the reason"
-#define DISABLED_TEXT "gRPC is turned off on this node: remove grpc = false from the section server of mcomp.cfg, and restart the server"
+#define JOINING_TEXT \
+    "this process is waiting to join the grid: connect to another node, and see 'mcomp status' for the reason"
+#define DISABLED_TEXT \
+    "gRPC is turned off on this node: remove grpc = false from the section server of mcomp.cfg, and restart the server"
 #define STOPPED_TEXT "the node is shutting down: connect to another node"
 
 enum phase { PHASE_STARTING, PHASE_OPEN, PHASE_STOPPING, PHASE_STOPPED };
@@ -43,7 +45,8 @@ static struct {
     /* set by gateway_start() */
     const struct config *config;
     uint32_t node;
-    struct ev_loop *loop; /* NULL before gateway_start(). Never destroyed, since a worker thread may wake it until the process exits */
+    /* NULL before gateway_start(). Never destroyed, since a worker thread may wake it until the process exits */
+    struct ev_loop *loop;
     pthread_t thread;
     bool is_joinable;
     ev_async wake;
@@ -51,7 +54,7 @@ static struct {
     pthread_mutex_t lock; /* guards the fields up to `stopped_arg` */
     enum phase phase;
     bool is_joining;
-    bool has_served;      /* a connection has been queued */
+    bool has_served; /* a connection has been queued */
     struct arrival_list inbox;
     size_t inbox_bytes;
     void (*stopped)(void *arg);
@@ -70,7 +73,8 @@ static void refuse(struct channel *channel, enum mcomp_status code, const char *
 {
     uint8_t unread[4096];
     http2_send_refusal(channel, code, reason);
-    (void)!recv(channel->fd, unread, sizeof unread, MSG_DONTWAIT); /* closing with unread input would reset the connection */
+    /* closing with unread input would reset the connection */
+    (void)!recv(channel->fd, unread, sizeof unread, MSG_DONTWAIT);
     channel_close(channel);
 }
 
@@ -82,10 +86,12 @@ static enum mcomp_status create_transport(struct err *err)
     uint64_t buffers = config->server.max_buffers / BUFFERS_DIVISOR;
     const struct http2_options options = {.max_connections = config->server.grpc ? config->server.max_connections : 0,
                                           .max_buffers = buffers > BUFFERS_MIN ? buffers : BUFFERS_MIN,
-                                          .stall_timeout_ns = config->server.stall_timeout_ns, .idle_timeout_ns = config->server.idle_timeout_ns,
+                                          .stall_timeout_ns = config->server.stall_timeout_ns,
+                                          .idle_timeout_ns = config->server.idle_timeout_ns,
                                           .stats = &gateway.stats};
     gateway.http2 = http2_server_create(gateway.loop, &options);
-    return gateway.http2 ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the gateway is out of memory: try again later");
+    return gateway.http2 ? MCOMP_OK
+                         : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the gateway is out of memory: try again later");
 }
 
 /** Creates what this connection needs, unless it exists. A refusal needs no dispatcher. */
@@ -214,8 +220,10 @@ void gateway_open(void)
 
 uint32_t gateway_descriptors_max(const struct config *config)
 {
-    /* A per-user client has a queue for the loop and one for each worker thread, and each of them connects to each node. */
-    uint32_t clients = (uint32_t)config->users + SPARE_CLIENTS, per_client = 4 + (1 + BLOCKING_GROUP_THREADS_MAX) * config_listed_nodes(config);
+    /* A per-user client has a queue for the loop and one for each worker thread, and each of them connects to each
+     * node. */
+    uint32_t clients = (uint32_t)config->users + SPARE_CLIENTS,
+             per_client = 4 + (1 + BLOCKING_GROUP_THREADS_MAX) * config_listed_nodes(config);
     uint32_t extra = HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS + LISTENER_UNDECIDED_MAX;
     return config->server.grpc ? config->server.max_connections + extra + clients * per_client : extra;
 }
@@ -230,11 +238,14 @@ bool gateway_is_enabled(void)
     return gateway_is_started() && gateway.config->server.grpc;
 }
 
-/** Queues a connection for the gateway's thread, which refuses it unless `code` is OK. Returns NULL, or the reason why it cannot be queued. */
-static const char *queue_arrival(struct channel channel, enum mcomp_status code, const char *reason, const void *input, size_t bytes)
+/** Queues a connection for the gateway's thread, which refuses it unless `code` is OK. Returns NULL, or the reason why
+ *  it cannot be queued. */
+static const char *queue_arrival(struct channel channel, enum mcomp_status code, const char *reason, const void *input,
+                                 size_t bytes)
 {
     LOCK_GUARD(&gateway.lock);
-    if (gateway.phase == PHASE_STARTING && !gateway.is_joining) /* this is brief, so make clients try another address, and fail no call */
+    /* this is brief, so make clients try another address, and fail no call */
+    if (gateway.phase == PHASE_STARTING && !gateway.is_joining)
         return STARTING_TEXT;
     if (gateway.phase == PHASE_STOPPED)
         return STOPPED_TEXT;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Each name has an entry, with at most one lookup in progress. A call whose name has no usable resource waits in the entry.
+/** Each name has an entry, with at most one lookup in progress. A call whose name has no usable resource waits in the
+ *  entry.
  *
- *  A resource that a lookup finds serves all waiting calls, since the nodes refuse a stale one. Any other result could be out of date for a call that arrived
- *  after the lookup began, so such a call waits for the next lookup. */
+ *  A resource that a lookup finds serves all waiting calls, since the nodes refuse a stale one. Any other result could
+ *  be out of date for a call that arrived after the lookup began, so such a call waits for the next lookup. */
 #include "server/gateway/resources.h"
 
 #include <stdio.h>
@@ -19,7 +20,8 @@
 
 #define CACHED_MAX 1024u /* resources of each user, besides those that calls are using */
 #define BUCKETS 1024u
-/* A lookup that times out gives up its thread, and is repeated as a slow task with twice the time. So a dead node cannot hold up other names for long. */
+/* A lookup that times out gives up its thread, and is repeated as a slow task with twice the time. So a dead node
+ * cannot hold up other names for long. */
 #define FIRST_TIMEOUT_MS 500u
 #define TIMEOUT_MS_MAX 4000u
 #define GROWTH_TIMEOUT_MS 10000u
@@ -89,8 +91,10 @@ struct resource_cache {
     LIST_HEAD(bucket, entry) buckets[BUCKETS];
 };
 
-static const char *const kind_names[] = {
-    [RESOURCE_REGION] = "region", [RESOURCE_DICTIONARY] = "dictionary", [RESOURCE_QUEUE] = "queue", [RESOURCE_LOG] = "log"};
+static const char *const kind_names[] = {[RESOURCE_REGION] = "region",
+                                         [RESOURCE_DICTIONARY] = "dictionary",
+                                         [RESOURCE_QUEUE] = "queue",
+                                         [RESOURCE_LOG] = "log"};
 
 /* ---- names ---- */
 
@@ -121,7 +125,8 @@ bool resource_names_are_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
     return at_a == a.len && at_b == b.len;
 }
 
-enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES], struct err *err)
+enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES],
+                                      struct err *err)
 {
     size_t limit = kind == RESOURCE_REGION ? MCOMP_REGION_NAME_BYTES - 1 : MCOMP_DICT_NAME_MAX;
     size_t valid = 0, stored = 0;
@@ -137,8 +142,9 @@ enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryDa
         return MCOMP_OK;
     }
     text_escape(shown, sizeof shown, (const char *)name.data, name.len);
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/:'%s%s", shown,
-                   kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "",
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/:'%s%s",
+                   shown, kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "",
                    memchr(name.data, ':', name.len) ? "; a colon counts as two" : "");
 }
 
@@ -146,8 +152,10 @@ enum mcomp_status resource_check_unreserved(const char *name, struct err *err)
 {
     if (!region_is_structure_name(name))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "names that begin with %.*s are reserved for the regions of dictionaries, queues and logs: choose another name",
-                   (int)strcspn(name, "/") + 1, name);
+    return err_set(
+        err, MCOMP_INVALID_ARGUMENT,
+        "names that begin with %.*s are reserved for the regions of dictionaries, queues and logs: choose another name",
+        (int)strcspn(name, "/") + 1, name);
 }
 
 /* ---- lookups, on a worker thread ---- */
@@ -155,16 +163,20 @@ enum mcomp_status resource_check_unreserved(const char *name, struct err *err)
 /** Returns the part that dictionaries, queues and logs share: their handles all begin with it. */
 static struct mcomp_dict *structure_of(const struct resource *resource)
 {
-    return resource->kind == RESOURCE_DICTIONARY ? resource->dict : resource->kind == RESOURCE_QUEUE ? (void *)resource->jobs : (void *)resource->log;
+    return resource->kind == RESOURCE_DICTIONARY ? resource->dict
+           : resource->kind == RESOURCE_QUEUE    ? (void *)resource->jobs
+                                                 : (void *)resource->log;
 }
 
-enum mcomp_status resource_open_dictionary(struct mcomp *grid, const char *name, bool create, struct mcomp_dict **dict, uint32_t timeout_ms,
-                                           struct mcomp_error *error)
+enum mcomp_status resource_open_dictionary(struct mcomp *grid, const char *name, bool create, struct mcomp_dict **dict,
+                                           uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.must_exist = !create}, dict, timeout_ms, error);
+    enum mcomp_status status =
+        mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.must_exist = !create}, dict, timeout_ms, error);
     if (status != MCOMP_FAILED_PRECONDITION)
         return status;
-    return mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.must_exist = 1, .cache = 1}, dict, timeout_ms, error);
+    return mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.must_exist = 1, .cache = 1}, dict, timeout_ms,
+                           error);
 }
 
 static enum mcomp_status open_resource(struct lookup *lookup, struct resource *resource)
@@ -173,13 +185,17 @@ static enum mcomp_status open_resource(struct lookup *lookup, struct resource *r
     const struct mcomp_log_options log_options = {.must_exist = !lookup->create};
     switch (resource->kind) {
     case RESOURCE_REGION:
-        return region_open_verified(lookup->grid, resource->name, &resource->region, lookup->timeout_ms, &lookup->error);
+        return region_open_verified(lookup->grid, resource->name, &resource->region, lookup->timeout_ms,
+                                    &lookup->error);
     case RESOURCE_DICTIONARY:
-        return resource_open_dictionary(lookup->grid, resource->name, lookup->create, &resource->dict, lookup->timeout_ms, &lookup->error);
+        return resource_open_dictionary(lookup->grid, resource->name, lookup->create, &resource->dict,
+                                        lookup->timeout_ms, &lookup->error);
     case RESOURCE_QUEUE:
-        return mcomp_jobs_open(lookup->grid, resource->name, &queue_options, &resource->jobs, lookup->timeout_ms, &lookup->error);
+        return mcomp_jobs_open(lookup->grid, resource->name, &queue_options, &resource->jobs, lookup->timeout_ms,
+                               &lookup->error);
     default:
-        return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms, &lookup->error);
+        return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms,
+                              &lookup->error);
     }
 }
 
@@ -198,7 +214,8 @@ static enum mcomp_status open_handle(struct lookup *lookup)
         return status;
     }
     if (handle->resource.kind != RESOURCE_REGION)
-        structure_of(&handle->resource)->must_exist = true; /* the calls that share it differ in whether they may create it */
+        /* the calls that share it differ in whether they may create it */
+        structure_of(&handle->resource)->must_exist = true;
     lookup->found = handle;
     return MCOMP_OK;
 }
@@ -216,7 +233,8 @@ static void run_lookup(struct blocking_task *task)
     if (!lookup->keeps_stale)
         lookup->status = open_handle(lookup);
     /* After a timeout, libmcomp returns the status of whatever was in its way. */
-    bool may_be_late = lookup->keeps_stale ? lookup->status == MCOMP_UNAVAILABLE : lookup->status != MCOMP_OK && lookup->status != MCOMP_NOT_FOUND;
+    bool may_be_late = lookup->keeps_stale ? lookup->status == MCOMP_UNAVAILABLE
+                                           : lookup->status != MCOMP_OK && lookup->status != MCOMP_NOT_FOUND;
     lookup->has_timed_out = may_be_late && clock_mono_ns() - lookup->start_ns >= lookup->timeout_ms * NS_PER_MS / 2;
     lookup->has_timed_out |= lookup->status == MCOMP_DEADLINE_EXCEEDED;
 }
@@ -266,7 +284,8 @@ static bool is_idle(const struct entry *entry)
     return !entry->lookup && TAILQ_EMPTY(&entry->waiters);
 }
 
-/** Frees the oldest idle entries if the cache is full. Busy ones move to the back, so they are not visited again and again. */
+/** Frees the oldest idle entries if the cache is full. Busy ones move to the back, so they are not visited again and
+ *  again. */
 static void evict_entries(struct resource_cache *cache)
 {
     for (unsigned i = 0; i < 4 && cache->count >= CACHED_MAX; i++) {
@@ -382,8 +401,12 @@ static bool start_lookup(struct entry *entry)
         return false;
     struct handle *stale = entry->kind != RESOURCE_REGION ? entry->handle : NULL;
     bool is_slow = entry->timeout.code != MCOMP_OK;
-    *lookup = (struct lookup){.task = {.work = run_lookup, .done = on_lookup_done, .speed = is_slow ? BLOCKING_SLOW : BLOCKING_QUICK}, .entry = entry,
-                              .grid = cache->client->grid, .stale = retain_handle(stale), .timeout_ms = entry->timeout_ms};
+    *lookup = (struct lookup){
+        .task = {.work = run_lookup, .done = on_lookup_done, .speed = is_slow ? BLOCKING_SLOW : BLOCKING_QUICK},
+        .entry = entry,
+        .grid = cache->client->grid,
+        .stale = retain_handle(stale),
+        .timeout_ms = entry->timeout_ms};
     lookup->create = TAILQ_FIRST(&entry->waiters)->create;
     entry->lookup = lookup;
     user_client_retain(cache->client);
@@ -403,7 +426,7 @@ static void advance_entry(struct entry *entry)
     if (!TAILQ_EMPTY(&entry->waiters) && !entry->lookup && !start_lookup(entry)) {
         struct waiter *waiter;
         err_set(&entry->timeout, MCOMP_RESOURCE_EXHAUSTED, "the gateway is out of memory or threads: try again");
-        TAILQ_FOREACH(waiter, &entry->waiters, link)
+        TAILQ_FOREACH (waiter, &entry->waiters, link)
             rpc_start_timer(waiter->rpc, &waiter->timer, 0);
     }
     if (is_idle(entry) && !entry->handle)
@@ -419,7 +442,8 @@ static bool answers_waiter(const struct lookup *lookup, const struct waiter *wai
         return false;
     if (lookup->status == MCOMP_NOT_FOUND && !waiter->create)
         return true;
-    /* A failure to create does not concern a call that only reads, and the reverse. The oldest call decides what the next lookup does. */
+    /* A failure to create does not concern a call that only reads, and the reverse. The oldest call decides what the
+     * next lookup does. */
     return waiter->create == lookup->create;
 }
 
@@ -456,7 +480,8 @@ static void on_lookup_done(struct blocking_task *task)
     uint64_t end_ns = clock_mono_ns();
     record_result(entry, lookup);
     /* A callback may add waiters, which are at the end of the list. It removes none but its own. */
-    for (struct waiter *waiter = TAILQ_FIRST(&entry->waiters), *next; waiter && waiter->since_ns <= end_ns; waiter = next) {
+    for (struct waiter *waiter = TAILQ_FIRST(&entry->waiters), *next; waiter && waiter->since_ns <= end_ns;
+         waiter = next) {
         next = TAILQ_NEXT(waiter, link);
         if (answers_waiter(lookup, waiter))
             answer_waiter(lookup, waiter);
@@ -490,7 +515,8 @@ static void on_deadline(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
     if (timeout->code != MCOMP_OK)
         fail_waiter(waiter, timeout->code, timeout->text);
     else
-        fail_waiter(waiter, MCOMP_DEADLINE_EXCEEDED, "the deadline has passed: allow more time, and check that all nodes are up");
+        fail_waiter(waiter, MCOMP_DEADLINE_EXCEEDED,
+                    "the deadline has passed: allow more time, and check that all nodes are up");
 }
 
 /** Serves the call from the cache, or makes it wait for a lookup. */
@@ -530,7 +556,8 @@ static void on_pause_over(struct ev_loop *loop UNUSED, ev_timer *watcher, int ev
 }
 
 /** Returns NULL if it has failed the call. */
-static struct waiter *create_waiter(struct rpc *rpc, enum resource_kind kind, const char *name, bool create, resource_callback *ready, void *arg)
+static struct waiter *create_waiter(struct rpc *rpc, enum resource_kind kind, const char *name, bool create,
+                                    resource_callback *ready, void *arg)
 {
     size_t name_bytes = strlen(name) + 1;
     struct waiter *waiter = rpc_alloc_buffer(rpc, sizeof *waiter + name_bytes);
@@ -538,14 +565,16 @@ static struct waiter *create_waiter(struct rpc *rpc, enum resource_kind kind, co
         rpc_fail_no_memory(rpc);
         return NULL;
     }
-    *waiter = (struct waiter){.rpc = rpc, .kind = kind, .create = create && kind != RESOURCE_REGION, .ready = ready, .arg = arg};
+    *waiter = (struct waiter){
+        .rpc = rpc, .kind = kind, .create = create && kind != RESOURCE_REGION, .ready = ready, .arg = arg};
     waiter->name = memcpy(waiter + 1, name, name_bytes);
     ev_init(&waiter->timer, on_pause_over);
     waiter->timer.data = waiter;
     return waiter;
 }
 
-void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name, bool create, resource_callback *ready, void *arg)
+void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name, bool create,
+                   resource_callback *ready, void *arg)
 {
     char text[RESOURCE_NAME_BYTES];
     struct err err;
@@ -576,7 +605,8 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
     unsigned refusals = count_refusals(rpc, resource) + 1;
     uint32_t pause_ms = refusals <= 3 ? 0 : refusals <= 10 ? 1u << (refusals - 4) : PAUSE_MS_MAX;
     if (rpc_time_left_ms(rpc) <= pause_ms + 1) {
-        rpc_fail(rpc, MCOMP_DEADLINE_EXCEEDED, "the %s %s was growing or moving until the deadline: try again", kind_names[resource->kind], resource->name);
+        rpc_fail(rpc, MCOMP_DEADLINE_EXCEEDED, "the %s %s was growing or moving until the deadline: try again",
+                 kind_names[resource->kind], resource->name);
         return;
     }
     struct entry *entry = get_entry(rpc, resource->kind, resource->name);

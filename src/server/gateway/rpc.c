@@ -83,7 +83,8 @@ bool rpc_admit_long_poll(struct rpc *rpc, int32_t wait_ms)
 {
     if (wait_ms == 0 || !rpc->root->stream || grpc_stream_has_headroom(rpc->root->stream))
         return true;
-    rpc_fail(rpc, MCOMP_RESOURCE_EXHAUSTED, "the gateway has no memory for more calls with wait_ms: call again later, or raise server.max_buffers");
+    rpc_fail(rpc, MCOMP_RESOURCE_EXHAUSTED,
+             "the gateway has no memory for more calls with wait_ms: call again later, or raise server.max_buffers");
     return false;
 }
 
@@ -111,7 +112,8 @@ void rpc_start_timer(const struct rpc *rpc, ev_timer *timer, uint64_t delay_ns)
 
 /* ---- memory ---- */
 
-/** Counts memory against the user's share. A call without a stream is only winding down, and must not fail for lack of one. */
+/** Counts memory against the user's share. A call without a stream is only winding down, and must not fail for lack of
+ *  one. */
 static bool charge(struct rpc *root, size_t bytes)
 {
     if (bytes > root->credit_bytes && root->stream && !grpc_stream_charge(root->stream, bytes - root->credit_bytes))
@@ -195,8 +197,13 @@ static struct rpc *allocate_call(struct dispatcher *dispatcher, struct rpc_list 
     struct rpc *rpc = malloc(CALL_BYTES);
     if (!rpc)
         return NULL;
-    *rpc = (struct rpc){.dispatcher = dispatcher, .root = rpc, .references = 1, .deadline_ns = RPC_NO_DEADLINE, .free_at = rpc->first_block,
-                        .free_bytes = CALL_BYTES - sizeof *rpc, .charged_bytes = CALL_BYTES};
+    *rpc = (struct rpc){.dispatcher = dispatcher,
+                        .root = rpc,
+                        .references = 1,
+                        .deadline_ns = RPC_NO_DEADLINE,
+                        .free_at = rpc->first_block,
+                        .free_bytes = CALL_BYTES - sizeof *rpc,
+                        .charged_bytes = CALL_BYTES};
     ev_idle_init(&rpc->deferred, on_deferred);
     rpc->deferred.data = rpc;
     LIST_INSERT_HEAD(list, rpc, link);
@@ -274,17 +281,21 @@ static bool is_read_only(const struct rpc *rpc)
     return rpc->method && (rpc->method->flags & (METHOD_READ_ONLY | METHOD_NO_CLIENT));
 }
 
-/** Proxies and client libraries repeat calls that fail with UNAVAILABLE, and others. So a write whose outcome is unknown never gets such a status. */
+/** Proxies and client libraries repeat calls that fail with UNAVAILABLE, and others. So a write whose outcome is
+ *  unknown never gets such a status. */
 static void fail(struct rpc *rpc, enum mcomp_status status, const char *cause, bool not_applied)
 {
     char message[MESSAGE_BYTES + 64];
     if ((not_applied && !rpc->is_partly_applied) || is_read_only(rpc)) {
-        status = status == MCOMP_WRONG_NODE ? MCOMP_UNAVAILABLE : status == MCOMP_OK || status > MCOMP_UNAUTHENTICATED ? MCOMP_INTERNAL : status;
+        status = status == MCOMP_WRONG_NODE                             ? MCOMP_UNAVAILABLE
+                 : status == MCOMP_OK || status > MCOMP_UNAUTHENTICATED ? MCOMP_INTERNAL
+                                                                        : status;
         finish(rpc, &(struct rpc_result){.status = status, .message = cause, .not_applied = true});
         return;
     }
     bool is_late = clock_mono_ns() + DEADLINE_TOLERANCE_NS >= rpc->deadline_ns || status == MCOMP_DEADLINE_EXCEEDED;
-    bool has_prefix = strncmp(cause, UNKNOWN_OUTCOME_TEXT, strlen(UNKNOWN_OUTCOME_TEXT)) == 0; /* it is the error of a nested call */
+    /* it is the error of a nested call */
+    bool has_prefix = strncmp(cause, UNKNOWN_OUTCOME_TEXT, strlen(UNKNOWN_OUTCOME_TEXT)) == 0;
     snprintf(message, sizeof message, "%s%s", has_prefix ? "" : UNKNOWN_OUTCOME_TEXT, cause);
     finish(rpc, &(struct rpc_result){.status = is_late ? MCOMP_DEADLINE_EXCEEDED : MCOMP_UNKNOWN, .message = message});
 }
@@ -294,7 +305,9 @@ void rpc_respond(struct rpc *rpc, const ProtobufCMessage *response)
     if (!rpc->stream || grpc_stream_send(rpc->stream, response))
         finish(rpc, &(struct rpc_result){.response = response});
     else
-        fail(rpc, MCOMP_RESOURCE_EXHAUSTED, "the gateway has no memory left for the response: request less at a time, or raise server.max_buffers", false);
+        fail(rpc, MCOMP_RESOURCE_EXHAUSTED,
+             "the gateway has no memory left for the response: request less at a time, or raise server.max_buffers",
+             false);
 }
 
 void rpc_fail(struct rpc *rpc, enum mcomp_status status, const char *format, ...)
@@ -404,7 +417,8 @@ static void withdraw_work(struct rpc_work *work, enum mcomp_status status)
     if (!work->task.is_waiting)
         return;
     blocking_withdraw(&work->rpc->dispatcher->pool, &work->task);
-    rpc_fail(work->rpc, status, "the gateway's threads are all busy with earlier calls: check that all nodes are up, and try again");
+    rpc_fail(work->rpc, status,
+             "the gateway's threads are all busy with earlier calls: check that all nodes are up, and try again");
 }
 
 static void on_work_abandoned(void *arg)
@@ -464,7 +478,8 @@ void rpc_run_blocking(struct rpc *rpc, void (*work)(void *arg), void (*done)(voi
 
 void rpc_run_fetch(struct rpc *rpc, void (*work)(void *arg), void (*done)(void *arg), void *arg)
 {
-    submit_work(rpc, &rpc->dispatcher->fetches, BLOCKING_QUICK, (struct rpc_work){.work = work, .done = done, .arg = arg});
+    submit_work(rpc, &rpc->dispatcher->fetches, BLOCKING_QUICK,
+                (struct rpc_work){.work = work, .done = done, .arg = arg});
 }
 
 /* ---- streams ---- */
@@ -502,8 +517,8 @@ void rpc_on_receive(struct rpc *rpc, void (*receive)(void *arg, const ProtobufCM
 
 /* ---- nested calls ---- */
 
-bool rpc_start_nested(struct rpc *parent, rpc_handler *handler, const ProtobufCMessage *request, void (*done)(void *arg, const struct rpc_result *result),
-                      void *arg)
+bool rpc_start_nested(struct rpc *parent, rpc_handler *handler, const ProtobufCMessage *request,
+                      void (*done)(void *arg, const struct rpc_result *result), void *arg)
 {
     struct rpc *rpc = charge(parent->root, CALL_BYTES) ? allocate_call(parent->dispatcher, &parent->children) : NULL;
     if (!rpc)

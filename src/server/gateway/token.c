@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A token is the unpadded base64url encoding of: the kind, the length of the name, the name, the numbers, and the CRC-32C of all that.
+/** A token is the unpadded base64url encoding of: the kind, the length of the name, the name, the numbers, and the
+ *  CRC-32C of all that.
  *  The length and the numbers are varints. */
 #include "server/gateway/token.h"
 
@@ -11,7 +12,8 @@
 
 #define HEADER_BYTES_MAX 3u
 #define CHECKSUM_BYTES 4u
-#define BINARY_BYTES_MAX (HEADER_BYTES_MAX + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
+#define BINARY_BYTES_MAX \
+    (HEADER_BYTES_MAX + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
 #define ENCODED_BYTES_MAX ((BINARY_BYTES_MAX * 4 + 2) / 3)
 
 _Static_assert(ENCODED_BYTES_MAX < TOKEN_TEXT_BYTES, "the longest token fits, with a NUL");
@@ -80,7 +82,8 @@ bool token_parse(struct token *token, enum token_kind kind, ProtobufCBinaryData 
         return false;
     struct varint_cursor in = {binary + 1, binary + bytes};
     uint64_t name_bytes;
-    if (!varint_take(&in, &name_bytes) || name_bytes > TOKEN_NAME_BYTES_MAX || name_bytes > (size_t)(in.end - in.at) || memchr(in.at, 0, name_bytes))
+    if (!varint_take(&in, &name_bytes) || name_bytes > TOKEN_NAME_BYTES_MAX || name_bytes > (size_t)(in.end - in.at) ||
+        memchr(in.at, 0, name_bytes))
         return false;
     memcpy(token->name, in.at, name_bytes);
     in.at += name_bytes;

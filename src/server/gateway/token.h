@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The opaque strings that callers pass from one call to the next: a kind, a name and some numbers, as URL-safe text with a checksum.
+/** The opaque strings that callers pass from one call to the next: a kind, a name and some numbers, as URL-safe text
+ *  with a checksum.
  *
- *  Any gateway of any later version accepts them. A token grants nothing, and callers can forge one, so its numbers are input like any other. */
+ *  Any gateway of any later version accepts them. A token grants nothing, and callers can forge one, so its numbers are
+ *  input like any other. */
 #ifndef SERVER_GATEWAY_TOKEN_H
 #define SERVER_GATEWAY_TOKEN_H
 
@@ -16,7 +18,15 @@
 #define TOKEN_TEXT_BYTES 464u
 
 /** These values are part of each token, and never change. */
-enum token_kind { TOKEN_JOB = 1, TOKEN_LOCK = 2, TOKEN_LOCK_WATCH = 3, TOKEN_DICTIONARY_PAGE = 4, TOKEN_JOB_PAGE = 5, TOKEN_SNAPSHOT_PAGE = 6, TOKEN_LOG = 7 };
+enum token_kind {
+    TOKEN_JOB = 1,
+    TOKEN_LOCK = 2,
+    TOKEN_LOCK_WATCH = 3,
+    TOKEN_DICTIONARY_PAGE = 4,
+    TOKEN_JOB_PAGE = 5,
+    TOKEN_SNAPSHOT_PAGE = 6,
+    TOKEN_LOG = 7
+};
 
 struct token {
     enum token_kind kind;

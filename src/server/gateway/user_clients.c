@@ -57,7 +57,8 @@ static void on_flush(struct ev_loop *loop UNUSED, ev_prepare *watcher, int event
     }
 }
 
-static struct user_client *open_client(struct user_clients *clients, const struct identity *user, struct mcomp_error *error)
+static struct user_client *open_client(struct user_clients *clients, const struct identity *user,
+                                       struct mcomp_error *error)
 {
     const struct mcomp_options options = {.client_name = "gRPC gateway"};
     struct user_client *client = calloc(1, sizeof *client);
@@ -88,7 +89,8 @@ static bool serves_user(const struct user_client *client, const struct identity 
            strcmp(client->user.serial, user->serial) == 0 && strcmp(client->user.name, user->name) == 0;
 }
 
-struct user_client *user_clients_acquire(struct user_clients *clients, const struct identity *user, struct mcomp_error *error)
+struct user_client *user_clients_acquire(struct user_clients *clients, const struct identity *user,
+                                         struct mcomp_error *error)
 {
     struct user_client *client = LIST_FIRST(&clients->all);
     while (client && !serves_user(client, user))
@@ -118,7 +120,8 @@ void user_client_release(struct user_client *client)
     client->references--;
 }
 
-void user_clients_init(struct user_clients *clients, struct ev_loop *loop, const struct config *config, void (*free_resources)(struct resource_cache *cache))
+void user_clients_init(struct user_clients *clients, struct ev_loop *loop, const struct config *config,
+                       void (*free_resources)(struct resource_cache *cache))
 {
     *clients = (struct user_clients){.loop = loop, .config = config, .free_resources = free_resources};
     ev_prepare_init(&clients->flush, on_flush);
@@ -129,7 +132,7 @@ void user_clients_init(struct user_clients *clients, struct ev_loop *loop, const
 void user_clients_retire(struct user_clients *clients)
 {
     struct user_client *client;
-    LIST_FOREACH(client, &clients->all, link) {
+    LIST_FOREACH (client, &clients->all, link) {
         client->is_retired = true;
         restart_idle_timer(client);
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The per-user clients: for each client certificate, a libmcomp handle with that user's rights, and its call queue. For the gateway's thread only. */
+/** The per-user clients: for each client certificate, a libmcomp handle with that user's rights, and its call queue.
+ *  For the gateway's thread only. */
 #ifndef SERVER_GATEWAY_USER_CLIENTS_H
 #define SERVER_GATEWAY_USER_CLIENTS_H
 
@@ -35,11 +36,13 @@ struct user_clients {
     LIST_HEAD(, user_client) all, active;
 };
 
-void user_clients_init(struct user_clients *clients, struct ev_loop *loop, const struct config *config, void (*free_resources)(struct resource_cache *cache));
+void user_clients_init(struct user_clients *clients, struct ev_loop *loop, const struct config *config,
+                       void (*free_resources)(struct resource_cache *cache));
 
-/** Returns a new reference to the user's client, which it opens if needed, or NULL. While a client has references, its queue is flushed before the loop
- *  waits. */
-MUST_CHECK struct user_client *user_clients_acquire(struct user_clients *clients, const struct identity *user, struct mcomp_error *error);
+/** Returns a new reference to the user's client, which it opens if needed, or NULL. While a client has references, its
+ *  queue is flushed before the loop waits. */
+MUST_CHECK struct user_client *user_clients_acquire(struct user_clients *clients, const struct identity *user,
+                                                    struct mcomp_error *error);
 void user_client_retain(struct user_client *client);
 
 /** Drops a reference. The client is closed later, from the loop, so a callback of its queue may call this. */

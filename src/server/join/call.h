@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Transport of JoinNode requests (proto/copies.proto): one request and one response on a connection of its own. Adding a node is rare, so these functions
- *  simply block. Each has a timeout, and gives up as soon as `stop_fd` is readable, except during a name lookup. */
+/** Transport of JoinNode requests (proto/copies.proto): one request and one response on a connection of its own. Adding
+ *  a node is rare, so these functions simply block. Each has a timeout, and gives up as soon as `stop_fd` is readable,
+ *  except during a name lookup. */
 #ifndef SERVER_JOIN_CALL_H
 #define SERVER_JOIN_CALL_H
 
@@ -25,16 +26,21 @@ struct join_answer {
     char problem[JOIN_TEXT_BYTES]; /* why the step was not done; empty if it was */
 };
 
-/** Connects to a process of `node`, with TLS if the grid has it. The caller closes *channel. Errors: UNAVAILABLE, UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status join_connect(struct channel *channel, const struct config_endpoint *endpoint, uint32_t node, int stop_fd, struct err *err);
+/** Connects to a process of `node`, with TLS if the grid has it. The caller closes *channel. Errors: UNAVAILABLE,
+ *  UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status join_connect(struct channel *channel, const struct config_endpoint *endpoint,
+                                          uint32_t node, int stop_fd, struct err *err);
 
 /** Sends a message as one frame. Errors: UNAVAILABLE, RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status join_send(struct channel *channel, const ProtobufCMessage *message, int stop_fd, struct err *err);
-
-/** Sends the request to the target, and checks that the response is really from that process. The error text does not name the target.
- *  Errors: UNIMPLEMENTED if it runs a release that cannot add nodes; FAILED_PRECONDITION if another process responds; those of join_connect(). */
-MUST_CHECK enum mcomp_status join_call(const struct join_target *target, Mcomp__Copies__V1__JoinNode *join, int stop_fd, struct join_answer *answer,
+MUST_CHECK enum mcomp_status join_send(struct channel *channel, const ProtobufCMessage *message, int stop_fd,
                                        struct err *err);
+
+/** Sends the request to the target, and checks that the response is really from that process. The error text does not
+ *  name the target.
+ *  Errors: UNIMPLEMENTED if it runs a release that cannot add nodes; FAILED_PRECONDITION if another process responds;
+ *  those of join_connect(). */
+MUST_CHECK enum mcomp_status join_call(const struct join_target *target, Mcomp__Copies__V1__JoinNode *join, int stop_fd,
+                                       struct join_answer *answer, struct err *err);
 
 /** Formats "node 1 at HOST:PORT" or "the second process of node 1 at HOST:PORT", and returns `text`. */
 #define JOIN_TARGET_BYTES (CONFIG_HOST_BYTES + 64u)

@@ -83,7 +83,8 @@ static void ask_process(struct tally *tally, Mcomp__Copies__V1__JoinNode *join, 
         tally->problem = err;
 }
 
-/** Sends a step to every other process of the nodes from `first` to before `end`. Continues after a failure, so that all of them can report the reason. */
+/** Sends a step to every other process of the nodes from `first` to before `end`. Continues after a failure, so that
+ *  all of them can report the reason. */
 static void ask_nodes(struct tally *tally, Mcomp__Copies__V1__JoinNode__Step step, uint32_t first, uint32_t end)
 {
     const struct member *self = membership_self();
@@ -121,7 +122,10 @@ static uint32_t count_restored_nodes(const struct member *self)
     if (!self->restore_path || snapshot_reader_open(&reader, self->restore_path, &ignored) != MCOMP_OK)
         return 0;
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
-    uint32_t count = header->segment_size == self->config->segment_size && snapshot_initial_nodes(header) == self->config->nodes ? header->nodes : 0;
+    uint32_t count =
+        header->segment_size == self->config->segment_size && snapshot_initial_nodes(header) == self->config->nodes
+            ? header->nodes
+            : 0;
     snapshot_reader_close(reader);
     return count;
 }
@@ -151,8 +155,11 @@ static enum mcomp_status learn_count(struct err *err)
 static enum mcomp_status check_machine(const struct member *self, struct err *err)
 {
     struct statvfs memory;
-    if (statvfs(SHARED_MEMORY, &memory) == 0 && memory.f_blocks > 0 && (uint64_t)memory.f_bavail * memory.f_frsize < self->config->segment_size)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, SHARED_MEMORY " of node %" PRIu32 " has less free space than segment_size: enlarge it", self->node);
+    if (statvfs(SHARED_MEMORY, &memory) == 0 && memory.f_blocks > 0 &&
+        (uint64_t)memory.f_bavail * memory.f_frsize < self->config->segment_size)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                       SHARED_MEMORY " of node %" PRIu32 " has less free space than segment_size: enlarge it",
+                       self->node);
     return membership_check_disk(err);
 }
 
@@ -164,7 +171,8 @@ static enum mcomp_status join_grid(struct err *err)
     if (partner.node_count > self->node)
         return membership_settle(partner.node_count, partner.joined_ns, err);
     ask_nodes(&checked, CHECK, 0, self->node);
-    if (checked.node_count > self->node + 1) /* a later node could join only after this one, so this is a new machine for an old node */
+    /* a later node could join only after this one, so this is a new machine for an old node */
+    if (checked.node_count > self->node + 1)
         return membership_settle(checked.node_count, 0, err);
     bool has_begun = checked.node_count > self->node;
     if (checked.node_count && !has_begun)
@@ -184,8 +192,8 @@ static enum mcomp_status join_grid(struct err *err)
 static void report_wait(const struct member *self, struct err *err)
 {
     char reason[JOIN_TEXT_BYTES];
-    err_wrap(err, err->code, "node %" PRIu32 " %s", self->node, self->node < self->config->nodes ? "must learn the node count from the others" :
-             "has not joined yet");
+    err_wrap(err, err->code, "node %" PRIu32 " %s", self->node,
+             self->node < self->config->nodes ? "must learn the node count from the others" : "has not joined yet");
     if (wait_ms(0) && membership_report(self->node, err->text))
         log_line(LOG_WARN, "join", "wait", "", "%s", membership_reason(reason));
 }
@@ -195,13 +203,15 @@ static bool settle(const struct member *self)
 {
     bool is_added = self->node >= self->config->nodes;
     struct err err;
-    for (int pause_ms = RETRY_MIN_MS; (is_added ? join_grid(&err) : learn_count(&err)) != MCOMP_OK; pause_ms += pause_ms < RETRY_MAX_MS ? pause_ms / 2 : 0) {
+    for (int pause_ms = RETRY_MIN_MS; (is_added ? join_grid(&err) : learn_count(&err)) != MCOMP_OK;
+         pause_ms += pause_ms < RETRY_MAX_MS ? pause_ms / 2 : 0) {
         report_wait(self, &err);
         if (!wait_ms(pause_ms))
             return false;
     }
     if (is_added)
-        log_line(LOG_INFO, "join", "done", "", "node %" PRIu32 " has joined grid \"%s\"", self->node, self->config->grid);
+        log_line(LOG_INFO, "join", "done", "", "node %" PRIu32 " has joined grid \"%s\"", self->node,
+                 self->config->grid);
     return true;
 }
 
@@ -216,8 +226,8 @@ static void *joiner_main(void *arg UNUSED)
         struct tally tally = {0};
         struct err err;
         ask_nodes(&tally, COMMIT, 0, self->node);
-        if (tally.node_count > config_node_count(self->config) && membership_raise(tally.node_count, &err) != MCOMP_OK &&
-            membership_report(self->node + 1, err.text))
+        if (tally.node_count > config_node_count(self->config) &&
+            membership_raise(tally.node_count, &err) != MCOMP_OK && membership_report(self->node + 1, err.text))
             log_err(LOG_WARN, "join", "count", "", &err);
         if (!wait_ms(ANNOUNCE_MS))
             break;

@@ -45,7 +45,8 @@ struct lobby {
 
 /* ---- requests ---- */
 
-static struct outgoing *build_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
+static struct outgoing *build_response(uint64_t id, enum mcomp_status code, const char *text,
+                                       Mcomp__V1__Response__ResultCase which, void *result)
 {
     Mcomp__V1__Response response = wire_response_ok(id, which, result);
     response.status = wire_status_put(code);
@@ -68,7 +69,8 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
     struct migration_status migration;
-    status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other = status.transaction = &none;
+    status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other =
+        status.transaction = &none;
     status.grid = (char *)config->grid;
     status.node = lobby->self->node;
     status.nodes = config->nodes;
@@ -79,16 +81,18 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     status.connections = lobby->count;
     status.secure = config->security.on;
     status.second_process = lobby->self->second;
-    status.copy_role = config->copies > 1 ? MCOMP__V1__COPY_ROLE__COPY_ROLE_WAITING : MCOMP__V1__COPY_ROLE__COPY_ROLE_UNSPECIFIED;
+    status.copy_role =
+        config->copies > 1 ? MCOMP__V1__COPY_ROLE__COPY_ROLE_WAITING : MCOMP__V1__COPY_ROLE__COPY_ROLE_UNSPECIFIED;
     membership_fill_status(&status, text);
     status.joining = true;
-    status.migration = migration_get_status(NULL, config, &migration); /* Without it, other nodes would think this server too old, and not migrate. */
+    /* Without it, other nodes would think this server too old, and not migrate. */
+    status.migration = migration_get_status(NULL, config, &migration);
     status.copy_text = config->copies > 1 ? text : status.copy_text;
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
-/** Accepts a Hello only on a node that is known not to have joined, so that clients can query its status. Anywhere else it would attract clients that should
- *  use the node's other process, or believe the node count in the response. */
+/** Accepts a Hello only on a node that is known not to have joined, so that clients can query its status. Anywhere else
+ *  it would attract clients that should use the node's other process, or believe the node count in the response. */
 static struct outgoing *build_hello(const struct lobby *lobby, uint64_t id, const Mcomp__V1__Hello *hello)
 {
     const struct config *config = lobby->self->config;
@@ -114,9 +118,10 @@ static struct outgoing *handle_client(const struct lobby *lobby, const uint8_t *
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
     if (!request)
         return NULL;
-    struct outgoing *out = request->op_case == MCOMP__V1__REQUEST__OP_STATUS  ? build_status(lobby, request->id)
-                           : request->op_case == MCOMP__V1__REQUEST__OP_HELLO ? build_hello(lobby, request->id, request->hello)
-                                                                              : build_refusal(lobby, request->id);
+    struct outgoing *out = request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status(lobby, request->id)
+                           : request->op_case == MCOMP__V1__REQUEST__OP_HELLO
+                               ? build_hello(lobby, request->id, request->hello)
+                               : build_refusal(lobby, request->id);
     mcomp__v1__request__free_unpacked(request, NULL);
     return out;
 }
@@ -139,7 +144,8 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
         stream_close(&conn->stream);
 }
 
-/** Tells the client that none of its unanswered requests was started, so that it may repeat them, and starts to close the connection. */
+/** Tells the client that none of its unanswered requests was started, so that it may repeat them, and starts to close
+ *  the connection. */
 static void send_farewell(struct lobby_conn *conn)
 {
     struct outgoing *out = build_refusal(conn->lobby, 0);
@@ -169,8 +175,10 @@ static void ended_cb(void *arg, const struct err *err UNUSED)
 
 static const struct listener_refusal *serve_cb(void *arg, struct channel *channel)
 {
-    static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
-    static const struct listener_refusal full = {SERVER_FULL_TEXT, "max_connections is reached: connections are being refused"};
+    static const struct stream_calls calls = {
+        .frame = frame_cb, .bad = bad_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
+    static const struct listener_refusal full = {SERVER_FULL_TEXT,
+                                                 "max_connections is reached: connections are being refused"};
     struct lobby *lobby = arg;
     if (lobby->count >= lobby->self->config->server.max_connections)
         return &full;
@@ -189,13 +197,14 @@ static const struct listener_refusal *serve_cb(void *arg, struct channel *channe
 static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *reason)
 {
     const struct lobby *lobby = arg;
-    server_tell_refused(&(struct node){.config = lobby->self->config, .number = lobby->self->node}, channel, code, reason);
+    server_tell_refused(&(struct node){.config = lobby->self->config, .number = lobby->self->node}, channel, code,
+                        reason);
 }
 
 /* ---- waiting ---- */
 
-/** Tells the service manager that the process is up, once an attempt to join has failed. The manager could otherwise kill the process, or delay the snapshot
- *  process that the join waits for. */
+/** Tells the service manager that the process is up, once an attempt to join has failed. The manager could otherwise
+ *  kill the process, or delay the snapshot process that the join waits for. */
 static void notify_manager(struct lobby *lobby)
 {
     char reason[JOIN_TEXT_BYTES];
@@ -219,7 +228,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     for (struct lobby_conn *conn = LIST_FIRST(&lobby->conns), *next; conn; conn = next) {
         next = LIST_NEXT(conn, link);
         bool is_idle = now_ns > conn->stream.active_ns + IDLE_TIMEOUT_NS;
-        if (!stream_is_open(&conn->stream) || (is_idle && conn->stream.finishing) || (is_over && now_ns > lobby->closing_ns + FAREWELL_NS))
+        if (!stream_is_open(&conn->stream) || (is_idle && conn->stream.finishing) ||
+            (is_over && now_ns > lobby->closing_ns + FAREWELL_NS))
             free_conn(conn);
         else if ((is_over || is_idle) && !conn->stream.finishing)
             send_farewell(conn);
@@ -232,11 +242,14 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 
 enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, struct err *err)
 {
-    struct lobby lobby = {.self = membership_self(), .loop = loop, .listener = &listeners->listener, .started_ns = clock_mono_ns()};
-    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = &lobby};
+    struct lobby lobby = {
+        .self = membership_self(), .loop = loop, .listener = &listeners->listener, .started_ns = clock_mono_ns()};
+    const struct listener_calls calls = {
+        .serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = &lobby};
     if (membership_is_settled())
         return joiner_start(err);
-    enum mcomp_status code = metrics_start(listeners->metrics, lobby.self->config, lobby.self->node, loop, err); /* for /alive */
+    /* for /alive */
+    enum mcomp_status code = metrics_start(listeners->metrics, lobby.self->config, lobby.self->node, loop, err);
     if (code == MCOMP_OK)
         code = listener_start(lobby.listener, &calls, loop, err);
     if (code == MCOMP_OK)

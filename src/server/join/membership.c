@@ -18,7 +18,8 @@
 #include "storage/segment/node_count.h"
 #include "storage/snapshot/file.h"
 
-#define REASON_LIFETIME_NS UINT64_C(40000000000) /* longer than an added node takes to repeat its request, even after a timeout */
+/* longer than an added node takes to repeat its request, even after a timeout */
+#define REASON_LIFETIME_NS UINT64_C(40000000000)
 
 static struct {
     struct member self;
@@ -27,16 +28,19 @@ static struct {
     _Atomic uint64_t joined_ns;
 
     pthread_mutex_t change_lock; /* serializes changes of the count, and is held during their file I/O */
-    uint32_t stored_count;       /* guarded by change_lock; the count that this process has found on disk or written there, or 0 */
+    /* guarded by change_lock; the count that this process has found on disk or written there, or 0 */
+    uint32_t stored_count;
 
-    pthread_mutex_t gate_lock;   /* guards `gate`, and writes to the segment's header */
-    struct restore_gate *gate;   /* borrowed; NULL while no server is running */
+    pthread_mutex_t gate_lock; /* guards `gate`, and writes to the segment's header */
+    struct restore_gate *gate; /* borrowed; NULL while no server is running */
 
     pthread_mutex_t reason_lock; /* guards the fields below */
     char reason[JOIN_TEXT_BYTES];
     uint32_t reason_node;
     uint64_t reason_ns;
-} state = {.change_lock = PTHREAD_MUTEX_INITIALIZER, .gate_lock = PTHREAD_MUTEX_INITIALIZER, .reason_lock = PTHREAD_MUTEX_INITIALIZER};
+} state = {.change_lock = PTHREAD_MUTEX_INITIALIZER,
+           .gate_lock = PTHREAD_MUTEX_INITIALIZER,
+           .reason_lock = PTHREAD_MUTEX_INITIALIZER};
 
 static uint32_t segment_number(void)
 {
@@ -49,12 +53,18 @@ static enum mcomp_status check_stored_count(uint32_t initial_nodes, uint32_t cou
 {
     const struct config *config = state.self.config;
     if (initial_nodes != config->nodes)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " belongs to a grid that began with %" PRIu32 " nodes, and %s says nodes = %" PRIu32
-                       ": write nodes = %" PRIu32 ", and an added_node section for each further node. To give up its data instead, run 'mcompd --reset'",
-                       state.self.node, initial_nodes, config->path, config->nodes, initial_nodes);
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "node %" PRIu32 " belongs to a grid that began with %" PRIu32 " nodes, and %s says nodes = %" PRIu32
+            ": write nodes = %" PRIu32
+            ", and an added_node section for each further node. To give up its data instead, run 'mcompd --reset'",
+            state.self.node, initial_nodes, config->path, config->nodes, initial_nodes);
     if (count > config_listed_nodes(config))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32 ": copy the file from "
-                       "another node. A node that has joined cannot be removed", count, config->path, config_listed_nodes(config));
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32
+                       ": copy the file from "
+                       "another node. A node that has joined cannot be removed",
+                       count, config->path, config_listed_nodes(config));
     return MCOMP_OK;
 }
 
@@ -80,10 +90,12 @@ enum mcomp_status membership_open(const struct member *member, struct err *err)
     state.joined_ns = file.joined_ns ? file.joined_ns : found.joined_ns;
     state.was_reset = state_file_was_reset(config, state_number);
     bool has_served = state_file_read(config->state, config->grid, state_number, &memory, &ignored) == STATE_FILE_VALID;
-    bool knows_count = found.exists || file_status == COUNT_FILE_VALID || (has_served && file_status == COUNT_FILE_NONE) ||
-                       config_listed_nodes(config) == config->nodes || DEFECT(COUNT_NOT_LEARNED);
+    bool knows_count = found.exists || file_status == COUNT_FILE_VALID ||
+                       (has_served && file_status == COUNT_FILE_NONE) || config_listed_nodes(config) == config->nodes ||
+                       DEFECT(COUNT_NOT_LEARNED);
     state.is_settled = knows_count && member->node < config_node_count(config);
-    if (config_node_count(config) > config->nodes && membership_check_disk(err) != MCOMP_OK) /* the last server may have died before it wrote the file */
+    /* the last server may have died before it wrote the file */
+    if (config_node_count(config) > config->nodes && membership_check_disk(err) != MCOMP_OK)
         log_err(LOG_WARN, "join", "store", "", err);
     return MCOMP_OK;
 }
@@ -131,10 +143,12 @@ void membership_find_snapshot(uint32_t *round, uint32_t *nodes)
     size_t count;
     struct err ignored; /* recovery reports an unreadable directory */
     *round = *nodes = 0;
-    if (state.was_reset || snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
+    if (state.was_reset ||
+        snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
         return;
     for (size_t i = 0; i < count && !*round; i++) { /* sorted by round, newest first */
-        if (entries[i].sound && entries[i].segment_size == config->segment_size && entries[i].initial_nodes == config->nodes) {
+        if (entries[i].sound && entries[i].segment_size == config->segment_size &&
+            entries[i].initial_nodes == config->nodes) {
             *round = entries[i].round;
             *nodes = entries[i].nodes;
         }
@@ -168,8 +182,10 @@ static enum mcomp_status publish_count(uint32_t count, struct err *err)
     LOCK_GUARD(&state.gate_lock);
     struct restore_gate *gate = DEFECT(COUNT_RISES_IN_RESTORE) ? NULL : state.gate;
     if (gate && !restore_gate_lock_idle(gate))
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " is busy with a snapshot or a restore", state.self.node);
-    enum mcomp_status code = segment_raise_node_count(state.self.config->grid, segment_number(), count, state.joined_ns, err);
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " is busy with a snapshot or a restore",
+                       state.self.node);
+    enum mcomp_status code =
+        segment_raise_node_count(state.self.config->grid, segment_number(), count, state.joined_ns, err);
     if (code == MCOMP_OK)
         config_raise_node_count(state.self.config, count);
     if (gate)
@@ -230,7 +246,8 @@ static bool has_reason_locked(void)
 {
     if (!state.reason[0] || !state.is_settled)
         return state.reason[0] != 0;
-    return state.reason_node >= config_node_count(state.self.config) && clock_mono_ns() < state.reason_ns + REASON_LIFETIME_NS;
+    return state.reason_node >= config_node_count(state.self.config) &&
+           clock_mono_ns() < state.reason_ns + REASON_LIFETIME_NS;
 }
 
 bool membership_report(uint32_t node, const char *text)

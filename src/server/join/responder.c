@@ -45,14 +45,16 @@ static enum mcomp_status check_server(const struct join_target *target, struct e
     query.step = MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_QUERY;
     if (join_call(target, &query, responder.stop_fd, &answer, err) == MCOMP_OK)
         return MCOMP_OK;
-    return err_wrap(err, err->code, "node %" PRIu32 " cannot reach %s", sender.node, join_describe_target(target, name));
+    return err_wrap(err, err->code, "node %" PRIu32 " cannot reach %s", sender.node,
+                    join_describe_target(target, name));
 }
 
 static enum mcomp_status check_snapshot_process(const struct config_endpoint *endpoint, uint32_t node, struct err *err)
 {
     struct channel channel;
     if (join_connect(&channel, endpoint, node, responder.stop_fd, err) != MCOMP_OK)
-        return err_wrap(err, err->code, "node %" PRIu32 " cannot reach the mcomp-snapd of node %" PRIu32 " at %s, which snapshots need",
+        return err_wrap(err, err->code,
+                        "node %" PRIu32 " cannot reach the mcomp-snapd of node %" PRIu32 " at %s, which snapshots need",
                         membership_self()->node, node, endpoint->text);
     channel_close(&channel);
     return MCOMP_OK;
@@ -62,13 +64,17 @@ static enum mcomp_status check_snapshot_process(const struct config_endpoint *en
 static enum mcomp_status check_snapshots(const struct config_node *addresses, uint32_t node, struct err *err)
 {
     const struct member *self = membership_self();
-    enum segment_capturer capturer = segment_find_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
+    enum segment_capturer capturer =
+        segment_find_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
     if (capturer == SEGMENT_CAPTURER_NONE)
         return MCOMP_OK;
     if (capturer == SEGMENT_CAPTURER_OLD)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the mcomp-snapd of node %" PRIu32 " runs an older version: upgrade and restart it", self->node);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the mcomp-snapd of node %" PRIu32 " runs an older version: upgrade and restart it", self->node);
     if (!addresses->snapshot_address.port)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "added_node %" PRIu32 " has no snapshot_address in %s of node %" PRIu32 ", which snapshots need: add it",
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "added_node %" PRIu32 " has no snapshot_address in %s of node %" PRIu32
+                       ", which snapshots need: add it",
                        node, self->config->path, self->node);
     enum mcomp_status code = check_snapshot_process(&addresses->snapshot_address, node, err);
     if (code == MCOMP_OK && self->config->copies > 1 && addresses->second_snapshot_address.port)
@@ -76,7 +82,8 @@ static enum mcomp_status check_snapshots(const struct config_node *addresses, ui
     return code;
 }
 
-/** Checks that this process is ready for `node` to join: it has the node's addresses, reaches its processes, and can store the count. */
+/** Checks that this process is ready for `node` to join: it has the node's addresses, reaches its processes, and can
+ *  store the count. */
 static enum mcomp_status check_ready(uint32_t node, struct err *err)
 {
     const struct member *self = membership_self();
@@ -100,11 +107,15 @@ static enum mcomp_status check_sender(const JoinNode *join, const struct identit
 {
     const struct config *config = membership_self()->config;
     const Mcomp__Copies__V1__Sender *sender = join->sender;
-    if (!sender || strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes || sender->segment_size != config->segment_size ||
-        sender->node >= GRID_NODES_MAX || join->node_count > GRID_NODES_MAX)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the sender belongs to another grid: give all processes the same mcomp.cfg");
+    if (!sender || strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes ||
+        sender->segment_size != config->segment_size || sender->node >= GRID_NODES_MAX ||
+        join->node_count > GRID_NODES_MAX)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the sender belongs to another grid: give all processes the same mcomp.cfg");
     if (identity && (identity->role != IDENTITY_NODE || identity->node != sender->node))
-        return err_set(err, MCOMP_PERMISSION_DENIED, "only node %" PRIu32 " may speak for itself: use the certificate from 'mcomp cert node %" PRIu32 "'",
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "only node %" PRIu32 " may speak for itself: use the certificate from 'mcomp cert node %" PRIu32
+                       "'",
                        sender->node, sender->node);
     return MCOMP_OK;
 }
@@ -130,15 +141,18 @@ static enum mcomp_status run_step(const JoinNode *join, Mcomp__Copies__V1__JoinN
     if (!is_settled && self->node >= self->config->nodes)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " must join first", self->node);
     if (!is_settled)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " does not know the node count yet: see its log", self->node);
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " does not know the node count yet: see its log",
+                       self->node);
     char reason[JOIN_TEXT_BYTES];
-    if (join->problem[0] && join->sender->node >= config_node_count(self->config) && membership_report(join->sender->node, join->problem))
+    if (join->problem[0] && join->sender->node >= config_node_count(self->config) &&
+        membership_report(join->sender->node, join->problem))
         log_line(LOG_INFO, "join", "wait", "", "%s", membership_reason(reason));
     if (join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_CHECK)
         return check_ready(join->sender->node, err);
     if (join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_COMMIT)
         return commit(join->node_count, err);
-    return err_set(err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " does not know step %d of joining: upgrade it", self->node, (int)join->step);
+    return err_set(err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " does not know step %d of joining: upgrade it",
+                   self->node, (int)join->step);
 }
 
 static void *request_main(void *arg)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Answers the JoinNode requests of other processes, in any role and whether or not the node has its data. Each request runs on a thread of its own, because it
- *  reads files, syncs them, and connects back to the sender. */
+/** Answers the JoinNode requests of other processes, in any role and whether or not the node has its data. Each request
+ *  runs on a thread of its own, because it reads files, syncs them, and connects back to the sender. */
 #ifndef SERVER_JOIN_RESPONDER_H
 #define SERVER_JOIN_RESPONDER_H
 

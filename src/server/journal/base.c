@@ -14,12 +14,12 @@
 #include "storage/segment/changes/notes.h"
 #include "storage/segment/segment.h"
 
-#define LEAD_BYTES (UINT64_C(64) << 20) /* how far the clients' records may run ahead of this thread's, in bytes */
-#define MILESTONES 256u /* number of points per job at which its progress is noted */
+#define LEAD_BYTES (UINT64_C(64) << 20)   /* how far the clients' records may run ahead of this thread's, in bytes */
+#define MILESTONES 256u                   /* number of points per job at which its progress is noted */
 #define SLICE_BYTES (UINT64_C(256) << 10) /* a paced base records this much at a time */
 #define SLICE_WAIT_NS UINT64_C(20000000)  /* longest wait for a slice to be stored, and longest pause after it */
 #define POLL_NS UINT64_C(500000)
-#define SMALL_RECORD_BYTES 64u            /* about the size of the record of an 8-byte write */
+#define SMALL_RECORD_BYTES 64u /* about the size of the record of an 8-byte write */
 
 /** A job's records for all stripes below `stripe` are before `position`. */
 struct milestone {
@@ -36,10 +36,10 @@ struct journal_base {
     _Atomic uint32_t visited; /* stripes that the current job has visited */
     _Atomic bool stopping;
     _Atomic bool is_paced;
-    _Atomic uint64_t growth;  /* argument of the last journal_base_report_growth() */
-    uint64_t first_request;   /* feed_request_count() when the current job began; used only by the thread */
+    _Atomic uint64_t growth; /* argument of the last journal_base_report_growth() */
+    uint64_t first_request;  /* feed_request_count() when the current job began; used only by the thread */
     pthread_t thread;
-    pthread_mutex_t lock;       /* guards the fields below */
+    pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     enum journal_job job;
     bool done, has_stopped;
@@ -49,7 +49,8 @@ struct journal_base {
     uint32_t milestone_count;
 };
 
-/** Throttles clients to the rate of this thread, plus LEAD_BYTES. This bounds how much the journal grows before the base is complete. */
+/** Throttles clients to the rate of this thread, plus LEAD_BYTES. This bounds how much the journal grows before the
+ *  base is complete. */
 static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t own, bool *held)
 {
     uint64_t all = segment_changes_end(segment) - begin, others = all > own ? all - own : 0;
@@ -59,19 +60,21 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
     *held = hold;
 }
 
-/** Returns an upper bound for the padding in the backup's journal, given the bytes of the clients' records. If its disk is faster than ours, it may sync a
- *  page for each confirmation request that follows a record. */
+/** Returns an upper bound for the padding in the backup's journal, given the bytes of the clients' records. If its disk
+ *  is faster than ours, it may sync a page for each confirmation request that follows a record. */
 static uint64_t max_backup_padding(const struct journal_base *base, uint64_t others)
 {
     uint64_t syncs = feed_request_count(base->feed) - base->first_request, records = others / SMALL_RECORD_BYTES;
     return (syncs < records ? syncs : records) * JOURNAL_PAGE;
 }
 
-/** Returns true if the base may wait for the clients' sake. It stops waiting well before they could use up the space that either journal has reserved. */
+/** Returns true if the base may wait for the clients' sake. It stops waiting well before they could use up the space
+ *  that either journal has reserved. */
 static bool may_pause(struct journal_base *base, uint64_t begin, uint64_t own)
 {
     uint64_t all = segment_changes_end(base->segment) - begin, limit = 2 * own + LEAD_BYTES / 4;
-    return atomic_load(&base->is_paced) && !atomic_load(&base->stopping) && all <= limit && atomic_load(&base->growth) <= limit &&
+    return atomic_load(&base->is_paced) && !atomic_load(&base->stopping) && all <= limit &&
+           atomic_load(&base->growth) <= limit &&
            max_backup_padding(base, all > own ? all - own : 0) <= segment_size(base->segment) / 2 + LEAD_BYTES;
 }
 
@@ -83,16 +86,19 @@ static void pause_briefly(struct journal_base *base)
         (void)clock_cond_wait(&base->changed, &base->lock, clock_mono_ns() + POLL_NS);
 }
 
-/** Waits until the slice just recorded is stored, and then as long again. It polls, because each change of a client can end the wait. */
+/** Waits until the slice just recorded is stored, and then as long again. It polls, because each change of a client can
+ *  end the wait. */
 static void yield_to_clients(struct journal_base *base, uint64_t begin, uint64_t own)
 {
     if (!may_pause(base, begin, own))
         return;
     const struct feed_ticket ticket = feed_request_all(base->feed, feed_position(base->feed), false);
     uint64_t start_ns = clock_mono_ns();
-    while (!feed_has_confirmed(base->feed, &ticket) && clock_mono_ns() < start_ns + SLICE_WAIT_NS && may_pause(base, begin, own))
+    while (!feed_has_confirmed(base->feed, &ticket) && clock_mono_ns() < start_ns + SLICE_WAIT_NS &&
+           may_pause(base, begin, own))
         pause_briefly(base);
-    uint64_t now_ns = clock_mono_ns(), until_ns = now_ns + (now_ns - start_ns < SLICE_WAIT_NS ? now_ns - start_ns : SLICE_WAIT_NS);
+    uint64_t now_ns = clock_mono_ns(),
+             until_ns = now_ns + (now_ns - start_ns < SLICE_WAIT_NS ? now_ns - start_ns : SLICE_WAIT_NS);
     while (clock_mono_ns() < until_ns && may_pause(base, begin, own))
         pause_briefly(base);
 }
@@ -122,7 +128,8 @@ static bool run_job(struct journal_base *base, enum journal_job job, uint32_t fi
             segment_note_record(segment, SEGMENT_NOTE_CHECKPOINT_PROGRESS, stripe);
         if (stripe % step == 0)
             add_milestone(base, stripe);
-        if (!(job == JOURNAL_JOB_GAP ? segment_journal_record_missing(segment, stripe) : segment_journal_record_base_stripe(segment, stripe)))
+        if (!(job == JOURNAL_JOB_GAP ? segment_journal_record_missing(segment, stripe)
+                                     : segment_journal_record_base_stripe(segment, stripe)))
             continue;
         own += stripe_bytes;
         throttle_clients(segment, begin, own, &held);
@@ -234,8 +241,8 @@ uint32_t journal_base_percent(const struct journal_base *base)
     return (uint32_t)((uint64_t)atomic_load_explicit(&base->visited, memory_order_relaxed) * 100 / base->stripes);
 }
 
-enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, struct feed *feed, void (*recorded)(void *arg), void *arg,
-                                     struct err *err)
+enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, struct feed *feed,
+                                     void (*recorded)(void *arg), void *arg, struct err *err)
 {
     struct journal_base *base = calloc(1, sizeof *base);
     if (!base)

@@ -11,18 +11,22 @@
 #include "storage/segment/layout.h"
 #include "storage/segment/segment.h"
 
-#define BASES_PER_RING 8u  /* a large journal gets about this many bases (checkpoints) per pass through the file */
-#define BASE_DISTANCE 4u /* minimum distance between those bases, as a multiple of the segment size */
+#define BASES_PER_RING 8u /* a large journal gets about this many bases (checkpoints) per pass through the file */
+#define BASE_DISTANCE 4u  /* minimum distance between those bases, as a multiple of the segment size */
 
 /** Accepts a pending report of damage, unless a newer base has made the block unnecessary. */
 static void check_damage(struct journal_writer *writer)
 {
     uint64_t offset = atomic_load(&writer->bad_offset) ? atomic_exchange(&writer->bad_offset, 0) : 0;
-    if (!offset || atomic_load(&writer->bad_base_position) != journal_get_info(writer->options.journal)->base.position ||
+    if (!offset ||
+        atomic_load(&writer->bad_base_position) != journal_get_info(writer->options.journal)->base.position ||
         atomic_exchange(&writer->damaged, true))
         return;
-    log_line(LOG_ERROR, "journal", "scrub", "", "the journal is damaged at offset %" PRIu64 ": check its disk. The memory has all data, and is now written "
-             "to the journal again. Do not reboot before that is complete", offset);
+    log_line(LOG_ERROR, "journal", "scrub", "",
+             "the journal is damaged at offset %" PRIu64
+             ": check its disk. The memory has all data, and is now written "
+             "to the journal again. Do not reboot before that is complete",
+             offset);
 }
 
 static uint64_t used_bytes(const struct journal *journal)
@@ -33,14 +37,16 @@ static uint64_t used_bytes(const struct journal *journal)
 /** Returns how much of the ring has been written since `location`. */
 static uint64_t bytes_since(const struct journal *journal, const struct journal_location *location)
 {
-    return (journal_next_location(journal)->offset + journal_bytes(journal) - location->offset) % journal_bytes(journal);
+    return (journal_next_location(journal)->offset + journal_bytes(journal) - location->offset) %
+           journal_bytes(journal);
 }
 
 static void set_complete(struct journal_writer *writer)
 {
     char keys[64];
     snprintf(keys, sizeof keys, "bytes=%" PRIu64, used_bytes(writer->options.journal));
-    log_line(LOG_INFO, "journal", "base", keys, "the journal has all data of the node: a power cut costs nothing from now on");
+    log_line(LOG_INFO, "journal", "base", keys,
+             "the journal has all data of the node: a power cut costs nothing from now on");
     pthread_mutex_lock(&writer->lock);
     atomic_store(&writer->is_complete, true);
     pthread_cond_broadcast(&writer->changed);
@@ -57,7 +63,10 @@ bool writer_set_base(struct journal_writer *writer, const struct journal_locatio
     info.base = *begin;
     info.base_end = end;
     uint64_t now_ns = journal_now(journal);
-    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
+    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base,
+                                                              .end = end,
+                                                              .since_ns = now_ns,
+                                                              .served_ns = writer->paused ? 0 : now_ns,
                                                               .follows_damage = atomic_load(&writer->damaged)});
     if (writer_write_header(writer, &info, &err) != MCOMP_OK)
         return false;
@@ -75,7 +84,8 @@ static void finish_base(struct journal_writer *writer)
     if (!journal_base_is_recorded(writer->base, &end) || taken < end)
         return;
     writer->last_base_end = end;
-    if (!atomic_load(&writer->is_complete) && !DEFECT(OWN_DISK_SKIPPED)) { /* a first base must also cover the changes that were acknowledged without waiting */
+    /* a first base must also cover the changes that were acknowledged without waiting */
+    if (!atomic_load(&writer->is_complete) && !DEFECT(OWN_DISK_SKIPPED)) {
         if (writer->awaited == 0)
             writer->awaited = feed_start_awaiting(writer->options.feed, &writer->receiver);
         end = writer->awaited > end ? writer->awaited : end;
@@ -86,7 +96,8 @@ static void finish_base(struct journal_writer *writer)
     atomic_store(&writer->checkpoint_from, UINT64_MAX);
 }
 
-/** Returns the journal space needed for this many bases (checkpoints), plus concurrent client writes and the records pending in the feed. */
+/** Returns the journal space needed for this many bases (checkpoints), plus concurrent client writes and the records
+ *  pending in the feed. */
 static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t feed_bytes)
 {
     return bases * (segment_size + segment_size / 64) + 2 * feed_bytes;
@@ -94,7 +105,8 @@ static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t 
 
 bool writer_has_space_for(const struct journal_writer *writer, uint32_t bases)
 {
-    return journal_free_bytes(writer->options.journal) >= space_for_bases(bases, segment_size(writer->options.segment), writer->options.feed_capacity);
+    return journal_free_bytes(writer->options.journal) >=
+           space_for_bases(bases, segment_size(writer->options.segment), writer->options.feed_capacity);
 }
 
 bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes)
@@ -102,11 +114,12 @@ bool journal_writer_has_space(const struct journal *journal, uint64_t segment_si
     struct journal_location begin;
     uint32_t next_stripe;
     (void)journal_checkpoint_get(journal, &begin, &next_stripe);
-    return journal_free_bytes(journal) + (uint64_t)next_stripe * STRIPE_BYTES >= space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
+    return journal_free_bytes(journal) + (uint64_t)next_stripe * STRIPE_BYTES >=
+           space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
 }
 
-/** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the file, so a large journal needs
- *  several. */
+/** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the
+ *  file, so a large journal needs several. */
 static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
 {
     uint64_t part = journal_bytes(journal) / BASES_PER_RING, least = BASE_DISTANCE * segment_size;
@@ -117,7 +130,8 @@ static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segm
 static bool is_base_due(const struct journal_writer *writer, uint64_t request)
 {
     const struct journal *journal = writer->options.journal;
-    return request > writer->last_base_end || !writer_has_usable_base(writer) || !writer_has_space_for(writer, RESERVED_BASES) ||
+    return request > writer->last_base_end || !writer_has_usable_base(writer) ||
+           !writer_has_space_for(writer, RESERVED_BASES) ||
            used_bytes(journal) >= bytes_between_bases(journal, segment_size(writer->options.segment));
 }
 
@@ -125,21 +139,24 @@ void writer_manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
     atomic_store_explicit(&writer->used, used_bytes(journal), memory_order_relaxed);
-    if (atomic_load(&writer->expedites_checkpoint) && atomic_exchange(&writer->expedites_checkpoint, false) && writer->job == JOURNAL_JOB_BASE)
+    if (atomic_load(&writer->expedites_checkpoint) && atomic_exchange(&writer->expedites_checkpoint, false) &&
+        writer->job == JOURNAL_JOB_BASE)
         journal_base_expedite(writer->base);
     if (writer->job == JOURNAL_JOB_BASE) {
         journal_base_report_growth(writer->base, bytes_since(journal, &writer->begin));
         finish_base(writer);
     }
     check_damage(writer);
-    if (writer->job != JOURNAL_JOB_NONE || writer->options.follows || atomic_load(&writer->stopping) || atomic_load(&writer->is_detached))
+    if (writer->job != JOURNAL_JOB_NONE || writer->options.follows || atomic_load(&writer->stopping) ||
+        atomic_load(&writer->is_detached))
         return;
     uint64_t request = atomic_load(&writer->checkpoint_request) ? atomic_exchange(&writer->checkpoint_request, 0) : 0;
     uint32_t first_stripe;
     if (DEFECT(CHECKPOINT_STARTS_OVER))
         journal_checkpoint_clear(journal);
     if (journal_checkpoint_get(journal, &writer->begin, &first_stripe)) {
-        log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32, first_stripe);
+        log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32,
+                 first_stripe);
     } else if (is_base_due(writer, request)) {
         writer->begin = *journal_next_location(journal);
         journal_checkpoint_begin(journal);

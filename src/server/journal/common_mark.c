@@ -7,7 +7,8 @@
 #include "base/lock_guard.h"
 #include "server/join/membership.h"
 
-/** Lets an added node roll back to any time before it joined, when it had only zeros. The marks of that time do not include it. */
+/** Lets an added node roll back to any time before it joined, when it had only zeros. The marks of that time do not
+ *  include it. */
 static void add_mark_before_join(struct journal_recovery *recovery, const char *directory, const char *name)
 {
     uint64_t joined_ns = membership_joined_ns(), since_ns;
@@ -16,15 +17,17 @@ static void add_mark_before_join(struct journal_recovery *recovery, const char *
         journal_get_history_start(directory, name, false, clock_utc_ns(), &since_ns, &ignored) != MCOMP_OK)
         return;
     /* The node may have changed throughout the time that its journal does not cover. */
-    recovery->marks[recovery->count++] = (struct journal_mark_entry){.mark = {.first_ns = 1, .last_ns = joined_ns, .position = JOURNAL_POSITION_BEFORE_JOIN},
-                                                                     .later_ns = recovery->age_ns + (since_ns > joined_ns ? since_ns - joined_ns : 0)};
+    recovery->marks[recovery->count++] = (struct journal_mark_entry){
+        .mark = {.first_ns = 1, .last_ns = joined_ns, .position = JOURNAL_POSITION_BEFORE_JOIN},
+        .later_ns = recovery->age_ns + (since_ns > joined_ns ? since_ns - joined_ns : 0)};
 }
 
-enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const struct config *config, uint32_t node,
+                                        struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
-    enum mcomp_status code = journal_get_marks(config->journal.directory, journal_name(name, config->grid, node), recovery->marks, &recovery->count,
-                                               &recovery->age_ns, err);
+    enum mcomp_status code = journal_get_marks(config->journal.directory, journal_name(name, config->grid, node),
+                                               recovery->marks, &recovery->count, &recovery->age_ns, err);
     recovery->is_waiting = code == MCOMP_OK;
     if (code == MCOMP_OK && node >= config->nodes)
         add_mark_before_join(recovery, config->journal.directory, name);
@@ -60,7 +63,8 @@ enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uin
         return err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     if (time_ns && !mark)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's journal does not have the mark %" PRIu64, time_ns);
-    if (recovery->end != JOURNAL_RECOVERY_UNDECIDED && (recovery->end != end || (mark && recovery->mark.position != mark->position)))
+    if (recovery->end != JOURNAL_RECOVERY_UNDECIDED &&
+        (recovery->end != end || (mark && recovery->mark.position != mark->position)))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is coming back to another moment already");
     if (recovery->end == JOURNAL_RECOVERY_UNDECIDED) {
         recovery->end = end;
@@ -70,12 +74,14 @@ enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uin
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, const struct config *config,
+                                           uint32_t node, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     struct journal *file;
     LOCK_GUARD(&recovery->lock);
-    enum mcomp_status code = journal_open(&file, config->journal.directory, journal_name(name, config->grid, node), err);
+    enum mcomp_status code =
+        journal_open(&file, config->journal.directory, journal_name(name, config->grid, node), err);
     if (code != MCOMP_OK)
         return code;
     struct journal_info info = *journal_get_info(file);

@@ -13,7 +13,8 @@ static bool detach(struct journal_writer *writer)
     if (writer->problem.code == MCOMP_OK || atomic_load(&writer->given_up))
         return false;
     if (!atomic_exchange(&writer->is_detached, true))
-        log_line(LOG_WARN, "journal", "detach", "", "the journal gets no more changes, so that the node's other process can be resynced and take over");
+        log_line(LOG_WARN, "journal", "detach", "",
+                 "the journal gets no more changes, so that the node's other process can be resynced and take over");
     return true;
 }
 

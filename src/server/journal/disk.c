@@ -74,7 +74,8 @@ static void drop_waiting_replies(struct journal_writer *writer)
 {
     if (atomic_exchange(&writer->given_up, true))
         return;
-    log_line(LOG_ERROR, "journal", "stop", "", "cannot write the last changes to disk: clients get no response for them. They are in memory, "
+    log_line(LOG_ERROR, "journal", "stop", "",
+             "cannot write the last changes to disk: clients get no response for them. They are in memory, "
              "and the next server adds them to the journal");
     pthread_mutex_lock(&writer->lock);
     atomic_store(&writer->is_detached, true);
@@ -96,7 +97,8 @@ void journal_writer_check_disk(struct journal_writer *writer)
     uint64_t elapsed_ns = journal_writer_busy_ns(writer);
     if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses_changes)) {
         struct err err;
-        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", elapsed_ns / 1000000000u);
+        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s",
+                elapsed_ns / 1000000000u);
         writer_report_failure(writer, &err);
     }
     if (stopping && atomic_load(&writer->refuses_changes))
@@ -113,7 +115,8 @@ enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err)
     atomic_fetch_add_explicit(&writer->syncs, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&writer->sync_ns, took_ns, memory_order_relaxed);
     atomic_fetch_add_explicit(&writer->slow_syncs, took_ns > JOURNAL_SLOW_NS, memory_order_relaxed);
-    if (code == MCOMP_OK && atomic_load(&writer->given_up)) /* the ring may have dropped the records while they were being written */
+    /* the ring may have dropped the records while they were being written */
+    if (code == MCOMP_OK && atomic_load(&writer->given_up))
         return err_set(err, MCOMP_UNAVAILABLE, "the disk of the journal has answered too late");
     if (code == MCOMP_OK)
         segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));

@@ -16,7 +16,8 @@
 
 /* ---- called on the thread that applies records ---- */
 
-void journal_follower_attach(struct journal_writer *writer, enum journal_follower_start how, const struct journal_stamp *next)
+void journal_follower_attach(struct journal_writer *writer, enum journal_follower_start how,
+                             const struct journal_stamp *next)
 {
     struct follower *follower = &writer->follower;
     MC_ASSERT(!journal_follower_is_attaching(writer));
@@ -68,20 +69,25 @@ struct journal_follower_status journal_follower_get_status(const struct journal_
 
 /* ---- appending ---- */
 
-/** Reads the notes in a block's records, and updates the state as if the block had been appended. Returns the length of the block: it ends with the end of
- *  a checkpoint, which must become the base before the next one starts. *next_stripe gets the checkpoint's progress. */
-static size_t read_notes(struct journal *journal, struct follower_state *state, const uint8_t *records, size_t bytes, uint32_t *next_stripe)
+/** Reads the notes in a block's records, and updates the state as if the block had been appended. Returns the length of
+ *  the block: it ends with the end of a checkpoint, which must become the base before the next one starts. *next_stripe
+ *  gets the checkpoint's progress. */
+static size_t read_notes(struct journal *journal, struct follower_state *state, const uint8_t *records, size_t bytes,
+                         uint32_t *next_stripe)
 {
     struct journal_location begin;
     struct segment_note note;
     for (size_t at = 0; segment_note_next(records, bytes, &at, &note);) {
         bool starts = note.kind == SEGMENT_NOTE_CHECKPOINT_START && note.stripe == 0;
-        if (starts || (DEFECT(CHECKPOINT_WITHOUT_START) && note.kind == SEGMENT_NOTE_CHECKPOINT_PROGRESS && state->checkpoint == CHECKPOINT_NONE)) {
+        if (starts || (DEFECT(CHECKPOINT_WITHOUT_START) && note.kind == SEGMENT_NOTE_CHECKPOINT_PROGRESS &&
+                       state->checkpoint == CHECKPOINT_NONE)) {
             journal_checkpoint_begin(journal);
             state->checkpoint = CHECKPOINT_ARRIVING;
             *next_stripe = 0;
-        } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_START) { /* a new primary resumes one, which is of use only if we have its first part */
-            bool has_start = journal_checkpoint_get(journal, &begin, next_stripe) && *next_stripe + (uint32_t)DEFECT(RESUME_SKIPS_STRIPE) >= note.stripe;
+        } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_START) {
+            /* a new primary resumes one, which is of use only if we have its first part */
+            bool has_start = journal_checkpoint_get(journal, &begin, next_stripe) &&
+                             *next_stripe + (uint32_t)DEFECT(RESUME_SKIPS_STRIPE) >= note.stripe;
             state->checkpoint = has_start ? CHECKPOINT_ARRIVING : CHECKPOINT_NONE;
         } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_PROGRESS && state->checkpoint == CHECKPOINT_ARRIVING) {
             *next_stripe = note.stripe;
@@ -100,7 +106,9 @@ static void set_stamp(struct journal_writer *writer, uint64_t end)
 {
     struct journal *journal = writer->options.journal;
     const struct journal_stamp last = journal_get_stamp(journal);
-    struct journal_stamp stamp = {.history = writer->follower.history, .predecessor = writer->follower.predecessor, .lsn = journal_writer_lsn_at(writer, end),
+    struct journal_stamp stamp = {.history = writer->follower.history,
+                                  .predecessor = writer->follower.predecessor,
+                                  .lsn = journal_writer_lsn_at(writer, end),
                                   .committed = atomic_load_explicit(&writer->follower.committed, memory_order_relaxed)};
     if (last.history == stamp.history && last.committed > stamp.committed)
         stamp.committed = last.committed;
@@ -116,10 +124,12 @@ static bool can_finish_checkpoint(const struct follower_state *state)
 }
 
 /** Appends the pending records, and advances *state and *end with each block. */
-static enum mcomp_status append_records(struct journal_writer *writer, struct follower_state *state, uint64_t *end, struct err *err)
+static enum mcomp_status append_records(struct journal_writer *writer, struct follower_state *state, uint64_t *end,
+                                        struct err *err)
 {
     struct journal *journal = writer->options.journal;
-    for (uint64_t until = segment_changes_end(writer->options.segment); *end < until && !can_finish_checkpoint(state);) {
+    for (uint64_t until = segment_changes_end(writer->options.segment);
+         *end < until && !can_finish_checkpoint(state);) {
         struct follower_state next = *state;
         const uint8_t *records;
         uint32_t next_stripe = 0;
@@ -133,7 +143,8 @@ static enum mcomp_status append_records(struct journal_writer *writer, struct fo
         if (next.checkpoint != CHECKPOINT_NONE)
             journal_checkpoint_advance(journal, next_stripe);
         if (next_stripe)
-            atomic_store(&writer->follower.percent, (uint32_t)((uint64_t)next_stripe * 100 / segment_stripe_count(writer->options.segment)));
+            atomic_store(&writer->follower.percent,
+                         (uint32_t)((uint64_t)next_stripe * 100 / segment_stripe_count(writer->options.segment)));
         *state = next;
         *end += bytes;
     }
@@ -148,9 +159,11 @@ static void update_checkpoint(struct journal_writer *writer)
     struct journal_location begin;
     uint32_t next_stripe;
     if (can_finish_checkpoint(&follower->state) &&
-        (!journal_checkpoint_get(journal, &begin, &next_stripe) || writer_set_base(writer, &begin, journal_next_location(journal)->position)))
+        (!journal_checkpoint_get(journal, &begin, &next_stripe) ||
+         writer_set_base(writer, &begin, journal_next_location(journal)->position)))
         follower->state.checkpoint = CHECKPOINT_NONE;
-    bool is_needed = !writer_has_usable_base(writer) || (!writer_has_space_for(writer, RESERVED_BASES) && !DEFECT(FOLLOWER_FILLS_UP));
+    bool is_needed = !writer_has_usable_base(writer) ||
+                     (!writer_has_space_for(writer, RESERVED_BASES) && !DEFECT(FOLLOWER_FILLS_UP));
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }
 
@@ -188,8 +201,8 @@ static bool write_records(struct journal_writer *writer)
 
 /* ---- attaching to a stream of records ---- */
 
-/** Empties the journal for a full resync, and drops the records that it has not written. A crash at any point leaves either the old journal, with a
- *  segment whose resync was interrupted, or one without a checkpoint. */
+/** Empties the journal for a full resync, and drops the records that it has not written. A crash at any point leaves
+ *  either the old journal, with a segment whose resync was interrupted, or one without a checkpoint. */
 static enum mcomp_status reset_journal(struct journal_writer *writer, struct err *err)
 {
     struct segment *segment = writer->options.segment;
@@ -202,20 +215,23 @@ static enum mcomp_status reset_journal(struct journal_writer *writer, struct err
         return code;
     segment_relay_attach(segment, journal_get_info(journal)->id);
     node_state_set_journal(writer->options.state, journal_get_info(journal)->id);
-    node_state_save(writer->options.state, segment_info(segment).id); /* so that a missing journal is not mistaken for a new machine */
+    /* so that a missing journal is not mistaken for a new machine */
+    node_state_save(writer->options.state, segment_info(segment).id);
     writer_init_flags(writer);
     writer->follower.state = (struct follower_state){0};
     atomic_store(&writer->follower.percent, 0);
     atomic_store(&writer->follower.is_full, false);
     atomic_store(&writer->damaged, false);
     atomic_store(&writer->receiver.consumed, position);
-    log_line(LOG_INFO, "journal", "resync", "", "the journal has no checkpoint of this data, or no space for another one: it gets all data of the node");
+    log_line(LOG_INFO, "journal", "resync", "",
+             "the journal has no checkpoint of this data, or no space for another one: it gets all data of the node");
     return MCOMP_OK;
 }
 
 static void open_gap(struct journal_writer *writer)
 {
-    /* A checkpoint that started during an interrupted resync lacks stripes that only this memory has, and that the next resync may find equal. */
+    /* A checkpoint that started during an interrupted resync lacks stripes that only this memory has, and that the next
+     * resync may find equal. */
     journal_checkpoint_clear(writer->options.journal);
     writer->follower.state = (struct follower_state){.in_gap = !DEFECT(RESYNC_WITHOUT_GAP)};
 }
@@ -235,7 +251,8 @@ static enum mcomp_status close_gap(struct journal_writer *writer, struct err *er
     return code;
 }
 
-/** Marks the journal as outdated. It must never look complete while this process confirms records that it does not get. */
+/** Marks the journal as outdated. It must never look complete while this process confirms records that it does not
+ *  get. */
 static enum mcomp_status end_journal(struct journal_writer *writer, struct err *err)
 {
     struct journal_info info = *journal_get_info(writer->options.journal);
@@ -248,17 +265,21 @@ static enum mcomp_status end_journal(struct journal_writer *writer, struct err *
     writer->follower.state = (struct follower_state){0};
     atomic_store(&writer->follower.is_full, false);
     atomic_store(&writer->receiver.consumed, segment_changes_end(writer->options.segment));
-    log_line(LOG_WARN, "journal", "end", "", "the node's other process runs without a journal, so this one has none either until that is restarted with one");
+    log_line(
+        LOG_WARN, "journal", "end", "",
+        "the node's other process runs without a journal, so this one has none either until that is restarted with one");
     return MCOMP_OK;
 }
 
-/** Returns true if the journal must be emptied. Data of another history is dropped at once, because the primary may replace it only at its first contact. */
+/** Returns true if the journal must be emptied. Data of another history is dropped at once, because the primary may
+ *  replace it only at its first contact. */
 static bool needs_full_resync(const struct journal_writer *writer)
 {
     uint64_t history = journal_get_stamp(writer->options.journal).history;
     if (history && history != writer->follower.next.history)
         return true;
-    return !writer_has_usable_base(writer) || journal_follower_is_full(writer) || !writer_has_space_for(writer, RESERVED_BASES - 1);
+    return !writer_has_usable_base(writer) || journal_follower_is_full(writer) ||
+           !writer_has_space_for(writer, RESERVED_BASES - 1);
 }
 
 static bool attach(struct journal_writer *writer, enum journal_follower_start how)

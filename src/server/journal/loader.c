@@ -65,14 +65,18 @@ bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, cha
 {
     LOCK_GUARD(&loader->lock);
     *has_failed = loader->problem.code != MCOMP_OK;
-    if (loader->problem.code == MCOMP_DATA_LOSS && loader->config->copies > 1) /* with the cause, clients would cut off the remedy */
-        snprintf(text, ERR_TEXT_BYTES, "its journal is damaged or old (see its log). If the other process serves the node within a minute, stop this one and "
-                 "run 'mcompd --node %" PRIu32 "%s --reset'. Otherwise see docs/run/recovery.md", loader->options.node,
-                 loader->options.second ? " --second" : "");
+    /* with the cause, clients would cut off the remedy */
+    if (loader->problem.code == MCOMP_DATA_LOSS && loader->config->copies > 1)
+        snprintf(
+            text, ERR_TEXT_BYTES,
+            "its journal is damaged or old (see its log). If the other process serves the node within a minute, stop this one and "
+            "run 'mcompd --node %" PRIu32 "%s --reset'. Otherwise see docs/run/recovery.md",
+            loader->options.node, loader->options.second ? " --second" : "");
     else if (*has_failed)
         snprintf(text, ERR_TEXT_BYTES, "%s", loader->problem.text);
     else
-        snprintf(text, ERR_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal: try again", loader->options.node);
+        snprintf(text, ERR_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal: try again",
+                 loader->options.node);
     return loader->is_done;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A thread that checks, and if necessary replays, the journal of a process in a grid with two copies. Meanwhile the main loop keeps answering, and the
- *  process keeps its vote in the council, which could otherwise lose its majority to a long replay. */
+/** A thread that checks, and if necessary replays, the journal of a process in a grid with two copies. Meanwhile the
+ *  main loop keeps answering, and the process keeps its vote in the council, which could otherwise lose its majority to
+ *  a long replay. */
 #ifndef SERVER_JOURNAL_LOADER_H
 #define SERVER_JOURNAL_LOADER_H
 
@@ -19,9 +20,9 @@ struct journal_loader {
     struct journal_replay_progress progress;
     pthread_t thread;
     bool started;
-    pthread_mutex_t lock;           /* guards the fields below */
+    pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t cancelled;
-    struct node_journal result;     /* the journal, closed again; only `was_replayed` and `stamp` are valid */
+    struct node_journal result; /* the journal, closed again; only `was_replayed` and `stamp` are valid */
     bool is_done;
     struct err problem;
 };
@@ -29,8 +30,8 @@ struct journal_loader {
 /** Starts the thread. Errors: those of pthread_create(3). */
 MUST_CHECK enum mcomp_status journal_loader_start(struct journal_loader *loader, struct err *err);
 
-/** Returns true once the memory is as complete as the journal, and the disk has synced a write. Otherwise writes the reason to `text`. After an error, the
- *  thread tries again every few seconds, unless the journal is damaged. */
+/** Returns true once the memory is as complete as the journal, and the disk has synced a write. Otherwise writes the
+ *  reason to `text`. After an error, the thread tries again every few seconds, unless the journal is damaged. */
 bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, char text[ERR_TEXT_BYTES]);
 
 /** Cancels an unfinished replay, and joins the thread. Does nothing if it is not running. */

@@ -35,7 +35,8 @@ static bool wait_interval(struct journal_progress *progress)
 
 static void scrub_journal(struct journal_progress *progress)
 {
-    uint64_t bad_offset = journal_scrub_step(&progress->scrub, progress->config->journal.directory, progress->name, SCRUB_BYTES);
+    uint64_t bad_offset =
+        journal_scrub_step(&progress->scrub, progress->config->journal.directory, progress->name, SCRUB_BYTES);
     if (bad_offset)
         journal_writer_report_damage(progress->writer, progress->scrub.base_position, bad_offset);
 }
@@ -62,8 +63,9 @@ static void free_progress(struct journal_progress *progress)
     free(progress);
 }
 
-enum mcomp_status journal_progress_start(struct journal_progress **out, struct journal_writer *writer, const struct config *config, uint32_t node,
-                                         struct persistent_state *state, struct err *err)
+enum mcomp_status journal_progress_start(struct journal_progress **out, struct journal_writer *writer,
+                                         const struct config *config, uint32_t node, struct persistent_state *state,
+                                         struct err *err)
 {
     struct journal_progress *progress = malloc(sizeof *progress);
     if (!progress)

@@ -8,14 +8,16 @@
 #include "storage/segment/changes/changes.h"
 
 #define FINISH_POLL_NS UINT64_C(1000000) /* interval for checking whether the jobs have finished */
-#define FORK_WAIT_NS UINT64_C(1000000000) /* how long a resync waits for a stalled disk to clear JOURNAL_FLAG_FORKED */
+#define FORK_WAIT_NS                                                                                \
+    UINT64_C(1000000000) /* how long a resync waits for a stalled disk to clear JOURNAL_FLAG_FORKED \
+                          */
 
 /* ---- flags ---- */
 
 static uint32_t flags_of(const struct journal_info *info)
 {
-    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) | (info->grown ? JOURNAL_FLAG_GROWN : 0u) |
-           (info->fork.history ? JOURNAL_FLAG_FORKED : 0u);
+    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) |
+           (info->grown ? JOURNAL_FLAG_GROWN : 0u) | (info->fork.history ? JOURNAL_FLAG_FORKED : 0u);
 }
 
 void writer_init_flags(struct journal_writer *writer)
@@ -50,7 +52,8 @@ void writer_clear_old_flags(struct journal_writer *writer)
 
 bool journal_writer_set_flag(struct journal_writer *writer, enum journal_flag flag, bool on)
 {
-    uint32_t before = on ? atomic_fetch_or(&writer->wanted_flags, (uint32_t)flag) : atomic_fetch_and(&writer->wanted_flags, ~(uint32_t)flag);
+    uint32_t before = on ? atomic_fetch_or(&writer->wanted_flags, (uint32_t)flag)
+                         : atomic_fetch_and(&writer->wanted_flags, ~(uint32_t)flag);
     if (((before & flag) != 0) == on)
         return ((atomic_load(&writer->stored_flags) & flag) != 0) == on;
     writer_request_work(writer);
@@ -77,7 +80,8 @@ uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t pos
 
 uint64_t journal_writer_committed(const struct journal_writer *writer)
 {
-    return journal_writer_lsn_at(writer, feed_confirmed_position(writer->options.feed, atomic_load(&writer->receiver.stored)));
+    return journal_writer_lsn_at(writer,
+                                 feed_confirmed_position(writer->options.feed, atomic_load(&writer->receiver.stored)));
 }
 
 /* ---- the fork ---- */
@@ -97,7 +101,8 @@ bool journal_writer_clear_fork(struct journal_writer *writer)
 
 uint64_t journal_writer_committed_for_partner(const struct journal_writer *writer)
 {
-    return atomic_load(&writer->stored_flags) & JOURNAL_FLAG_FORKED ? writer->fork.lsn : journal_writer_committed(writer);
+    return atomic_load(&writer->stored_flags) & JOURNAL_FLAG_FORKED ? writer->fork.lsn
+                                                                    : journal_writer_committed(writer);
 }
 
 /* ---- the timeline of marks ---- */
@@ -131,7 +136,8 @@ void journal_writer_expedite_checkpoint(struct journal_writer *writer)
 bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position)
 {
     uint64_t end;
-    return atomic_load(&writer->checkpoint_from) <= position && !(atomic_load(&writer->is_detached) && journal_base_is_idle(writer->base, &end));
+    return atomic_load(&writer->checkpoint_from) <= position &&
+           !(atomic_load(&writer->is_detached) && journal_base_is_idle(writer->base, &end));
 }
 
 /* ---- stopping ---- */
@@ -160,5 +166,6 @@ bool journal_writer_has_everything(const struct journal_writer *writer)
 {
     if (DEFECT(SWITCH_UNSYNCED))
         return true;
-    return writer_has_usable_base(writer) && writer->job != JOURNAL_JOB_GAP && !atomic_load(&writer->refuses_changes) && !writer_has_records(writer);
+    return writer_has_usable_base(writer) && writer->job != JOURNAL_JOB_GAP && !atomic_load(&writer->refuses_changes) &&
+           !writer_has_records(writer);
 }

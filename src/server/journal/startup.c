@@ -23,7 +23,8 @@
 #include "storage/segment/changes/relay.h"
 
 _Static_assert(JOURNAL_SEGMENT_BYTES == SEGMENT_SHAPE_BYTES, "the journal's header has a segment's shape");
-_Static_assert(JOURNAL_SECOND == SEGMENT_SECOND && JOURNAL_SECOND == STATE_FILE_SECOND, "one number names a process's journal, segment and state file");
+_Static_assert(JOURNAL_SECOND == SEGMENT_SECOND && JOURNAL_SECOND == STATE_FILE_SECOND,
+               "one number names a process's journal, segment and state file");
 
 /** Returns the node's number, with JOURNAL_SECOND for its second process. */
 static uint32_t process_number(const struct segment_options *options)
@@ -32,15 +33,19 @@ static uint32_t process_number(const struct segment_options *options)
 }
 
 /** Opens the process's journal. Sets *file to NULL if there is none. */
-static enum mcomp_status open_file(struct journal **file, const struct config *config, const struct segment_options *options, struct err *err)
+static enum mcomp_status open_file(struct journal **file, const struct config *config,
+                                   const struct segment_options *options, struct err *err)
 {
     uint32_t node = options->node;
     char name[JOURNAL_NAME_BYTES];
-    enum mcomp_status code = journal_open(file, config->journal.directory, journal_name(name, config->grid, process_number(options)), err);
+    enum mcomp_status code =
+        journal_open(file, config->journal.directory, journal_name(name, config->grid, process_number(options)), err);
     if (code == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (code == MCOMP_UNIMPLEMENTED)
-        return err_wrap(err, code, "the journal of node %" PRIu32 " cannot be used (to do without it, move it out of %s)", node, config->journal.directory);
+        return err_wrap(err, code,
+                        "the journal of node %" PRIu32 " cannot be used (to do without it, move it out of %s)", node,
+                        config->journal.directory);
     return code;
 }
 
@@ -52,14 +57,18 @@ static bool is_complete(const struct journal *file)
 
 /* ---- switching the journal off ---- */
 
-/** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds the only copy of the data. */
-static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                         const struct segment_found *found, struct persistent_state *state, struct err *err)
+/** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds
+ *  the only copy of the data. */
+static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config,
+                                         const struct segment_options *options, const struct segment_found *found,
+                                         struct persistent_state *state, struct err *err)
 {
     uint32_t node = options->node;
     struct journal *file;
-    bool has_memory = found->exists && (found->journal || !found->lost);        /* a placeholder for lost memory does not count */
-    bool id_is_unknown = !has_memory && state->file_status != STATE_FILE_VALID; /* without an id to compare, any journal may hold the node's data */
+    /* a placeholder for lost memory does not count */
+    bool has_memory = found->exists && (found->journal || !found->lost);
+    /* without an id to compare, any journal may hold the node's data */
+    bool id_is_unknown = !has_memory && state->file_status != STATE_FILE_VALID;
     uint64_t id = found->journal ? found->journal : state->contents.journal;
     if (!id && !id_is_unknown)
         return MCOMP_OK;
@@ -69,9 +78,12 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
         return code;
     if (same && !has_memory && is_complete(file)) {
         journal_close(file);
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "node %" PRIu32 " lost its memory, and its data is in the journal in %s: set journal as it was before, or move the journal away to do "
-                       "without it", node, config->journal.directory);
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "node %" PRIu32
+            " lost its memory, and its data is in the journal in %s: set journal as it was before, or move the journal away to do "
+            "without it",
+            node, config->journal.directory);
     }
     if (id_is_unknown) {
         journal_close(file);
@@ -85,7 +97,8 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
     if (code != MCOMP_OK)
         log_err(LOG_WARN, "journal", "end", "", err);
     if (!same)
-        log_line(LOG_WARN, "journal", "end", "", "the journal that node %" PRIu32 " had is not in %s. It is not up to date any more: delete it", node,
+        log_line(LOG_WARN, "journal", "end", "",
+                 "the journal that node %" PRIu32 " had is not in %s. It is not up to date any more: delete it", node,
                  config->journal.directory);
     if (code == MCOMP_OK)
         journal_close(file);
@@ -111,7 +124,8 @@ static bool report_progress(struct journal_replay_progress *progress, const stru
 }
 
 /** Applies all remaining records of the journal to the segment. */
-static enum mcomp_status apply_all_records(struct segment *segment, struct journal *file, struct journal_replay_progress *progress, struct err *err)
+static enum mcomp_status apply_all_records(struct segment *segment, struct journal *file,
+                                           struct journal_replay_progress *progress, struct err *err)
 {
     struct journal_block block;
     bool end = false;
@@ -127,17 +141,18 @@ static enum mcomp_status apply_all_records(struct segment *segment, struct journ
     }
 }
 
-/** Applies the journal's records up to the mark. Flags the stripes that later records changed, so that they are journaled again with their rolled-back
- *  contents. */
-static enum mcomp_status apply_until_mark(struct segment *segment, struct journal *file, const struct config *config, uint32_t node,
-                                          const struct journal_mark *mark, struct err *err)
+/** Applies the journal's records up to the mark. Flags the stripes that later records changed, so that they are
+ *  journaled again with their rolled-back contents. */
+static enum mcomp_status apply_until_mark(struct segment *segment, struct journal *file, const struct config *config,
+                                          uint32_t node, const struct journal_mark *mark, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     struct journal_block block;
     struct journal *past;
     enum mcomp_status code = MCOMP_OK;
     if (mark->position != JOURNAL_POSITION_BEFORE_JOIN) {
-        code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
+        code =
+            journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
         if (code != MCOMP_OK)
             return code;
         code = apply_all_records(segment, past, NULL, err);
@@ -154,21 +169,24 @@ static enum mcomp_status apply_until_mark(struct segment *segment, struct journa
     return code;
 }
 
-static enum mcomp_status fill_segment(struct node_journal *self, struct segment *segment, const struct config *config, uint32_t node,
-                                      const struct journal_mark *mark, struct err *err)
+static enum mcomp_status fill_segment(struct node_journal *self, struct segment *segment, const struct config *config,
+                                      uint32_t node, const struct journal_mark *mark, struct err *err)
 {
     const struct journal_info *info = journal_get_info(self->file);
     char when[CLOCK_TEXT_BYTES];
     enum mcomp_status code = segment_check_shape(segment, info->segment, err);
     if (code == MCOMP_OK)
-        code = mark ? apply_until_mark(segment, self->file, config, node, mark, err) : apply_all_records(segment, self->file, self->replay, err);
+        code = mark ? apply_until_mark(segment, self->file, config, node, mark, err)
+                    : apply_all_records(segment, self->file, self->replay, err);
     if (code != MCOMP_OK)
         return code;
     if (mark)
-        log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
+        log_line(LOG_WARN, "journal", "replay", "",
+                 "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
                  clock_format_utc(journal_mark_to_utc(self->file, mark->last_ns), when));
     else if (info->may_lag)
-        log_line(LOG_WARN, "journal", "replay", "", "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
+        log_line(LOG_WARN, "journal", "replay", "",
+                 "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
                  "has reported as lost");
     if (mark || info->may_lag)
         segment_replay_mark_loss(segment);
@@ -179,16 +197,19 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
     return MCOMP_OK;
 }
 
-/** Rebuilds the segment up to `mark`, or to the end if it is NULL. A crash leaves the journal unchanged, and the next server starts over. */
-static enum mcomp_status replay(struct node_journal *self, const struct config *config, const struct segment_options *options, const struct journal_mark *mark,
-                                struct err *err)
+/** Rebuilds the segment up to `mark`, or to the end if it is NULL. A crash leaves the journal unchanged, and the next
+ *  server starts over. */
+static enum mcomp_status replay(struct node_journal *self, const struct config *config,
+                                const struct segment_options *options, const struct journal_mark *mark, struct err *err)
 {
     const struct journal_info *info = journal_get_info(self->file);
     struct segment_options follows = *options;
     struct segment *segment;
-    uint64_t begin_ns = clock_mono_ns(), longest = info->redo_bytes > options->redo_bytes ? info->redo_bytes : options->redo_bytes;
+    uint64_t begin_ns = clock_mono_ns(),
+             longest = info->redo_bytes > options->redo_bytes ? info->redo_bytes : options->redo_bytes;
     char keys[96];
-    log_line(LOG_INFO, "journal", "replay", "", "this node lost its memory (a reboot, or /dev/shm was emptied): it is rebuilt from the journal");
+    log_line(LOG_INFO, "journal", "replay", "",
+             "this node lost its memory (a reboot, or /dev/shm was emptied): it is rebuilt from the journal");
     follows.follow = follows.replay = follows.opens_again = true;
     follows.lost = follows.restore = false;
     follows.redo_bytes = changes_record_max(longest);
@@ -200,17 +221,20 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
     if (code != MCOMP_OK) {
         struct err ignored; /* on failure, the next server removes the segment */
         (void)!segment_remove(options->grid, process_number(options), &ignored);
-        return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot rebuild it from its journal", options->node);
+        return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot rebuild it from its journal",
+                        options->node);
     }
-    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_free_bytes(self->file),
-             (clock_mono_ns() - begin_ns) / 1000000);
-    log_line(LOG_INFO, "journal", "replay", keys, "the node has %s again", mark ? "its data of that moment" : "all its data");
+    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64,
+             journal_bytes(self->file) - journal_free_bytes(self->file), (clock_mono_ns() - begin_ns) / 1000000);
+    log_line(LOG_INFO, "journal", "replay", keys, "the node has %s again",
+             mark ? "its data of that moment" : "all its data");
     return MCOMP_OK;
 }
 
 /* ---- creating and resuming ---- */
 
-/** Empties the open journal. Unlike removing and creating it, this leaves no moment in which a power cut would make it look lost. */
+/** Empties the open journal. Unlike removing and creating it, this leaves no moment in which a power cut would make it
+ *  look lost. */
 static enum mcomp_status empty_journal(struct node_journal *self, const struct config *config, struct err *err)
 {
     enum mcomp_status code = journal_reset(self->file, 0, err);
@@ -220,7 +244,8 @@ static enum mcomp_status empty_journal(struct node_journal *self, const struct c
     return code;
 }
 
-static enum mcomp_status create_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, struct err *err)
+static enum mcomp_status create_journal(struct node_journal *self, const struct config *config,
+                                        const struct segment_options *options, struct err *err)
 {
     struct journal_info info = {.redo_bytes = options->redo_bytes, .replicated = config->copies > 1};
     char name[JOURNAL_NAME_BYTES];
@@ -239,8 +264,8 @@ static enum mcomp_status create_journal(struct node_journal *self, const struct 
 }
 
 /** Resumes writing after block `last`, and applies the current journal_size and max_message. */
-static enum mcomp_status resume_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, uint64_t last,
-                                        struct err *err)
+static enum mcomp_status resume_journal(struct node_journal *self, const struct config *config,
+                                        const struct segment_options *options, uint64_t last, struct err *err)
 {
     struct journal_info info = *journal_get_info(self->file);
     enum mcomp_status code = journal_resume(self->file, last, err);
@@ -256,61 +281,81 @@ static enum mcomp_status resume_journal(struct node_journal *self, const struct 
 
 /* ---- choosing between memory and journal ---- */
 
-static enum mcomp_status report_foreign_journal(const struct config *config, uint32_t node, const char *owner, struct err *err)
+static enum mcomp_status report_foreign_journal(const struct config *config, uint32_t node, const char *owner,
+                                                struct err *err)
 {
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "the journal in %s belongs to other data than %s of node %" PRIu32 ", or the state file is an old copy. "
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "the journal in %s belongs to other data than %s of node %" PRIu32
+                   ", or the state file is an old copy. "
                    "Put the right file back, or run 'mcompd --salvage-journal', which keeps this one",
                    config->journal.directory, owner, node);
 }
 
 static enum mcomp_status report_outdated_journal(const struct config *config, uint32_t node, struct err *err)
 {
-    return err_set(err, MCOMP_FAILED_PRECONDITION,
-                   "node %" PRIu32 " lost its memory, and the journal in %s is outdated: the node has run without it since. Move the journal away to recover "
-                   "from a snapshot, or run 'mcompd --salvage-journal' to use its old data", node, config->journal.directory);
+    return err_set(
+        err, MCOMP_FAILED_PRECONDITION,
+        "node %" PRIu32
+        " lost its memory, and the journal in %s is outdated: the node has run without it since. Move the journal away to recover "
+        "from a snapshot, or run 'mcompd --salvage-journal' to use its old data",
+        node, config->journal.directory);
 }
 
-static enum mcomp_status report_missing_journal(const struct config *config, uint32_t node, bool memory, struct err *err)
+static enum mcomp_status report_missing_journal(const struct config *config, uint32_t node, bool memory,
+                                                struct err *err)
 {
     if (memory)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the journal of node %" PRIu32 " is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal', or start the "
-                       "server once with journal = \"off\". Both keep the memory", node, config->journal.directory);
-    return err_set(err, MCOMP_FAILED_PRECONDITION,
-                   "node %" PRIu32 " lost its memory, and its journal is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal' and "
-                   "start the server. It then uses a snapshot, or waits for 'mcomp recover'", node, config->journal.directory);
+                       "the journal of node %" PRIu32
+                       " is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal', or start the "
+                       "server once with journal = \"off\". Both keep the memory",
+                       node, config->journal.directory);
+    return err_set(
+        err, MCOMP_FAILED_PRECONDITION,
+        "node %" PRIu32
+        " lost its memory, and its journal is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal' and "
+        "start the server. It then uses a snapshot, or waits for 'mcomp recover'",
+        node, config->journal.directory);
 }
 
 /** Resumes or creates the journal for a segment that survived. */
-static enum mcomp_status open_with_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                         const struct segment_found *found, const struct persistent_state *state, struct err *err)
+static enum mcomp_status open_with_memory(struct node_journal *self, const struct config *config,
+                                          const struct segment_options *options, const struct segment_found *found,
+                                          const struct persistent_state *state, struct err *err)
 {
     if (!found->journal)
-        return is_complete(self->file) ? report_foreign_journal(config, options->node, "the memory", err) : create_journal(self, config, options, err);
-    if (!self->file && state->file_status == STATE_FILE_VALID && !state->contents.journal) /* mcompd --salvage-journal has moved the journal away */
+        return is_complete(self->file) ? report_foreign_journal(config, options->node, "the memory", err)
+                                       : create_journal(self, config, options, err);
+    /* mcompd --salvage-journal has moved the journal away */
+    if (!self->file && state->file_status == STATE_FILE_VALID && !state->contents.journal)
         return create_journal(self, config, options, err);
     if (!self->file)
         return report_missing_journal(config, options->node, true, err);
     const struct journal_info *info = journal_get_info(self->file);
-    bool was_emptied = info->replicated && !info->base.offset; /* the process may have been killed before it stored the new id */
+    /* the process may have been killed before it stored the new id */
+    bool was_emptied = info->replicated && !info->base.offset;
     if (info->id != found->journal && !was_emptied)
         return report_foreign_journal(config, options->node, "the memory", err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
     enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
-    if (code != MCOMP_OK || self->follows || journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
+    if (code != MCOMP_OK || self->follows ||
+        journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
         return code;
-    log_line(LOG_WARN, "journal", "create", "", "the journal has no space for new data, because servers were stopped repeatedly: it is recreated");
+    log_line(LOG_WARN, "journal", "create", "",
+             "the journal has no space for new data, because servers were stopped repeatedly: it is recreated");
     self->is_urgent = true;
     return create_journal(self, config, options, err);
 }
 
 /** Defers the replay of a journal that may lack changes that other nodes have seen (common_mark.h). */
-static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct persistent_state *state,
-                                         struct journal_recovery *recovery, struct err *err)
+static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node,
+                                      struct persistent_state *state, struct journal_recovery *recovery,
+                                      struct err *err)
 {
-    log_line(LOG_WARN, "journal", "replay", "",
-             "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
+    log_line(
+        LOG_WARN, "journal", "replay", "",
+        "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
     node_state_set_journal(state, journal_get_info(self->file)->id);
     recovery->is_salvaged = journal_get_info(self->file)->salvaged;
     journal_close(self->file);
@@ -320,12 +365,15 @@ static enum mcomp_status defer_replay(struct node_journal *self, const struct co
 }
 
 /** Replays or creates the journal for a node without a usable segment. */
-static enum mcomp_status open_without_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                    const struct segment_found *found, struct persistent_state *state, struct journal_recovery *recovery, struct err *err)
+static enum mcomp_status open_without_memory(struct node_journal *self, const struct config *config,
+                                             const struct segment_options *options, const struct segment_found *found,
+                                             struct persistent_state *state, struct journal_recovery *recovery,
+                                             struct err *err)
 {
     struct journal_mark mark;
     uint64_t recorded_id = state->contents.journal;
-    enum journal_recovery_end end = config->copies == 1 ? journal_recovery_consume(recovery, &mark) : JOURNAL_RECOVERY_ALL;
+    enum journal_recovery_end end =
+        config->copies == 1 ? journal_recovery_consume(recovery, &mark) : JOURNAL_RECOVERY_ALL;
     if (!self->file && recorded_id)
         return report_missing_journal(config, options->node, false, err);
     if (!is_complete(self->file))
@@ -336,9 +384,13 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
         return report_outdated_journal(config, options->node, err);
     if (end == JOURNAL_RECOVERY_UNDECIDED && config_node_count(config) > 1 && journal_get_info(self->file)->may_lag)
         return defer_replay(self, config, options->node, state, recovery, err);
-    if (config->copies > 1 && config_node_count(config) > 1 && journal_get_info(self->file)->may_lag && !journal_get_info(self->file)->replicated)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " lost its memory, and its journal may lack the last changes: start the grid once "
-                       "with copies = 1 and its former journal setting, so that the nodes can agree on a moment", options->node);
+    if (config->copies > 1 && config_node_count(config) > 1 && journal_get_info(self->file)->may_lag &&
+        !journal_get_info(self->file)->replicated)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "node %" PRIu32
+                       " lost its memory, and its journal may lack the last changes: start the grid once "
+                       "with copies = 1 and its former journal setting, so that the nodes can agree on a moment",
+                       options->node);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, process_number(options), err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
@@ -354,12 +406,14 @@ static enum mcomp_status check_directory(const struct config *config, struct err
 {
     if (!journal_filesystem_is_volatile(config->journal.directory))
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a directory on a disk",
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a directory on a disk",
                    config->journal.directory);
 }
 
-static enum mcomp_status open_enabled_journal(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                           const struct segment_found *found, struct persistent_state *state, struct journal_recovery *recovery,
+static enum mcomp_status open_enabled_journal(struct node_journal *self, const struct config *config,
+                                              const struct segment_options *options, const struct segment_found *found,
+                                              struct persistent_state *state, struct journal_recovery *recovery,
                                               struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
@@ -370,24 +424,30 @@ static enum mcomp_status open_enabled_journal(struct node_journal *self, const s
         code = journal_expect_position(self->file, state->contents.journal_position, err);
     if (code != MCOMP_OK)
         return code;
-    /* The journal still has the data from before an interrupted resync. Only node_journal_load() takes the time to replay it. */
+    /* The journal still has the data from before an interrupted resync. Only node_journal_load() takes the time to
+     * replay it. */
     bool is_useless = (found->lost && !found->journal) || (found->resyncing && self->replay);
     bool alone = !found->exists || (is_useless && is_complete(self->file));
-    code = alone ? open_without_memory(self, config, options, found, state, recovery, err) : open_with_memory(self, config, options, found, state, err);
+    code = alone ? open_without_memory(self, config, options, found, state, recovery, err)
+                 : open_with_memory(self, config, options, found, state, err);
     if (code != MCOMP_OK || !self->file)
         return code;
     node_state_set_journal(state, journal_get_info(self->file)->id);
-    self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, process_number(options)));
+    self->warning = journal_filesystem_warning(config->journal.directory,
+                                               journal_name(name, config->grid, process_number(options)));
     if (self->warning && (config->copies == 1 || self->replay))
         log_line(LOG_WARN, "journal", "open", "", "%s", self->warning);
     return MCOMP_OK;
 }
 
-static enum mcomp_status add_remedy(enum mcomp_status code, const struct config *config, const struct segment_options *options, struct err *err)
+static enum mcomp_status add_remedy(enum mcomp_status code, const struct config *config,
+                                    const struct segment_options *options, struct err *err)
 {
     if (code == MCOMP_DATA_LOSS && config->copies > 1)
-        err_append(err, ". The file is unchanged. If the node's other process serves it within a minute, run 'mcompd --reset', otherwise "
-                        "'mcompd --salvage-journal'");
+        err_append(
+            err,
+            ". The file is unchanged. If the node's other process serves it within a minute, run 'mcompd --reset', otherwise "
+            "'mcompd --salvage-journal'");
     else if (code == MCOMP_DATA_LOSS)
         err_append(err, ". The file is unchanged. Run 'mcompd --salvage-journal' to continue with what is usable");
     if (code != MCOMP_OK && options->second && strstr(err->text, "'mcompd "))
@@ -396,7 +456,8 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const struct config 
 }
 
 /** Inspects the segment, and removes it if its replay was interrupted. */
-static enum mcomp_status find_segment(const struct segment_options *options, struct segment_found *found, struct err *err)
+static enum mcomp_status find_segment(const struct segment_options *options, struct segment_found *found,
+                                      struct err *err)
 {
     enum mcomp_status code = segment_find(options->grid, process_number(options), found, err);
     if (code != MCOMP_OK || !found->exists || !found->replaying)
@@ -405,8 +466,9 @@ static enum mcomp_status find_segment(const struct segment_options *options, str
     return segment_remove(options->grid, process_number(options), err);
 }
 
-enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                       struct persistent_state *state, struct journal_recovery *recovery, struct err *err)
+enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config,
+                                       const struct segment_options *options, struct persistent_state *state,
+                                       struct journal_recovery *recovery, struct err *err)
 {
     struct segment_found found;
     enum mcomp_status code = find_segment(options, &found, err);
@@ -422,8 +484,8 @@ enum mcomp_status node_journal_prepare(struct node_journal *self, const struct c
 
 /* ---- starting with two copies ---- */
 
-enum mcomp_status node_journal_check(const struct config *config, const struct segment_options *options, struct persistent_state *state, bool *must_load,
-                                     struct err *err)
+enum mcomp_status node_journal_check(const struct config *config, const struct segment_options *options,
+                                     struct persistent_state *state, bool *must_load, struct err *err)
 {
     struct node_journal none = {0};
     struct segment_found found;
@@ -432,7 +494,8 @@ enum mcomp_status node_journal_check(const struct config *config, const struct s
     *must_load = config->journal.mode != CONFIG_JOURNAL_OFF;
     if (*must_load)
         return check_directory(config, err);
-    /* A machine that is rebooted to switch the journal off may hold the node's only current data, so that journal is replayed one last time. */
+    /* A machine that is rebooted to switch the journal off may hold the node's only current data, so that journal is
+     * replayed one last time. */
     bool lacks_memory = find_segment(options, &found, &ignored) == MCOMP_OK && !found.exists;
     if (lacks_memory && state->contents.journal && open_file(&file, config, options, &ignored) == MCOMP_OK)
         *must_load = is_complete(file) && journal_get_info(file)->replicated;
@@ -440,8 +503,9 @@ enum mcomp_status node_journal_check(const struct config *config, const struct s
     return *must_load ? MCOMP_OK : node_journal_prepare(&none, config, options, state, NULL, err);
 }
 
-enum mcomp_status node_journal_load(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                    struct persistent_state *state, struct err *err)
+enum mcomp_status node_journal_load(struct node_journal *self, const struct config *config,
+                                    const struct segment_options *options, struct persistent_state *state,
+                                    struct err *err)
 {
     struct segment_found found;
     self->follows = true; /* the role is not known yet, and only a primary may empty a journal for lack of space */
@@ -451,7 +515,8 @@ enum mcomp_status node_journal_load(struct node_journal *self, const struct conf
     if (code == MCOMP_OK) {
         struct journal_info info = *journal_get_info(self->file);
         info.replicated = true;
-        info.fork.supersedes &= !self->was_replayed; /* the disk may have been away while the node got yet another history */
+        /* the disk may have been away while the node got yet another history */
+        info.fork.supersedes &= !self->was_replayed;
         code = journal_write_info(self->file, &info, err);
     }
     node_journal_close(self);
@@ -462,13 +527,16 @@ enum mcomp_status node_journal_load(struct node_journal *self, const struct conf
 
 /* ---- opening and closing ---- */
 
-/** Starts a new history if the primary's data does not continue the journal's, and notes in info->fork where it may diverge from its partner's. */
-static enum mcomp_status choose_history(struct node_journal *self, const struct segment *segment, struct journal_info *info, struct err *err)
+/** Starts a new history if the primary's data does not continue the journal's, and notes in info->fork where it may
+ *  diverge from its partner's. */
+static enum mcomp_status choose_history(struct node_journal *self, const struct segment *segment,
+                                        struct journal_info *info, struct err *err)
 {
     struct journal_stamp *stamp = &self->stamp;
     struct journal_fork *fork = &info->fork;
     if (!stamp->history || info->stale) {
-        /* Memory that has survived without a journal is current. Empty memory is not, and a replay may come from an old disk. */
+        /* Memory that has survived without a journal is current. Empty memory is not, and a replay may come from an old
+         * disk. */
         bool is_current = !stamp->history && !segment_info(segment).created && !self->is_loaded;
         *stamp = (struct journal_stamp){.predecessor = stamp->history ? stamp->history : fork->history};
         *fork = (struct journal_fork){.supersedes = is_current};
@@ -478,12 +546,13 @@ static enum mcomp_status choose_history(struct node_journal *self, const struct 
     if (fork->history != stamp->history || fork->lsn > stamp->lsn || DEFECT(FORK_FORGOTTEN))
         fork->lsn = stamp->lsn;
     fork->history = stamp->history;
-    fork->supersedes |= segment_lost_s(segment) != 0; /* it is recovered only if the partner has no copy, or an operator gives that up */
+    /* it is recovered only if the partner has no copy, or an operator gives that up */
+    fork->supersedes |= segment_lost_s(segment) != 0;
     return MCOMP_OK;
 }
 
-enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
-                                    struct persistent_state *state, struct err *err)
+enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment,
+                                    struct feed *feed, struct persistent_state *state, struct err *err)
 {
     struct journal_info info = *journal_get_info(self->file);
     struct journal_writer_options options = {.async = config->journal.mode == CONFIG_JOURNAL_1S,
@@ -502,21 +571,26 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
         options.start = self->stamp;
     if (self->follows || self->has_backup)
         info.fork = (struct journal_fork){0};
-    else if (config->copies == 1 && self->stamp.history) /* blocks get no stamps now, so this is the next history's only link to its predecessor */
+    else if (config->copies == 1 && self->stamp.history)
+        /* blocks get no stamps now, so this is the next history's only link to its predecessor */
         info.fork = (struct journal_fork){.history = self->stamp.history, .lsn = self->stamp.lsn};
     if (self->is_new) {
         segment_get_shape(segment, info.segment);
-        info.redo_bytes = config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size;
+        info.redo_bytes =
+            config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size;
     }
     info.replicated = config->copies > 1 && !self->is_only_copy;
     info.generation = self->follows ? 0 : segment_generation(segment);
     info.grown |= config_node_count(config) > config->nodes;
     info.salvaged = false;
     info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
-    bool knows_start = info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
+    bool knows_start =
+        info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */
-        journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = info.base_end, .since_ns = journal_now(self->file)});
-    enum mcomp_status code = journal_write_info(self->file, &info, err); /* always write it, to repair a damaged or outdated header page */
+        journal_info_add_base(&info, &(struct journal_checkpoint){
+                                         .base = info.base, .end = info.base_end, .since_ns = journal_now(self->file)});
+    /* always write it, to repair a damaged or outdated header page */
+    enum mcomp_status code = journal_write_info(self->file, &info, err);
     if (code != MCOMP_OK)
         return code;
     if (self->is_new) {
@@ -529,7 +603,8 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     segment_relay_enable(segment, self->follows);
     self->file = NULL;
     code = journal_writer_open(&self->writer, &options, err);
-    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, state->node, state, err) : code;
+    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, state->node, state, err)
+                            : code;
 }
 
 void node_journal_close(struct node_journal *self)

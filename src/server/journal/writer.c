@@ -21,25 +21,29 @@
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/segment.h"
 
-#define IDLE_NS UINT64_C(1000000000)   /* longest sleep while idle */
-#define PARTIAL_NS UINT64_C(1000000)      /* sleep while a record is still being written */
-#define YIELDS 100u                     /* sched_yield() calls before the thread sleeps for PARTIAL_NS */
-#define ASYNC_LEAD_NS UINT64_C(900000000)     /* async mode: how far replies may run ahead of the disk; below 1 s because they read a coarse clock */
-#define GATHER_NS UINT64_C(250000000)  /* async mode: interval between syncs */
+#define IDLE_NS UINT64_C(1000000000) /* longest sleep while idle */
+#define PARTIAL_NS UINT64_C(1000000) /* sleep while a record is still being written */
+#define YIELDS 100u                  /* sched_yield() calls before the thread sleeps for PARTIAL_NS */
+/* async mode: how far replies may run ahead of the disk; below 1 s because they read a coarse clock */
+#define ASYNC_LEAD_NS UINT64_C(900000000)
+#define GATHER_NS UINT64_C(250000000)    /* async mode: interval between syncs */
 #define GATHER_BYTES (UINT64_C(8) << 20) /* async mode: pending bytes that trigger an early sync */
-#define POLL_NS UINT64_C(50000000)   /* async mode: interval for checking the pending bytes */
-#define UPKEEP_NS UINT64_C(1000000000) /* interval for checking the file, and for updating the durable position in its header */
+#define POLL_NS UINT64_C(50000000)       /* async mode: interval for checking the pending bytes */
+/* interval for checking the file, and for updating the durable position in its header */
+#define UPKEEP_NS UINT64_C(1000000000)
 
 /* ---- sleeping ---- */
 
-/** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeping` before it checks for records, and callers do the reverse. */
+/** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeping` before it checks for records,
+ *  and callers do the reverse. */
 static void expedite_cb(struct receiver *receiver, bool spins)
 {
     struct journal_writer *writer = (void *)((char *)receiver - offsetof(struct journal_writer, receiver));
     (void)spins;
     if (writer->options.async)
         atomic_store(&writer->expedited, true);
-    if (atomic_load(&writer->sleeping) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->consumed))
+    if (atomic_load(&writer->sleeping) &&
+        segment_changes_end(writer->options.segment) != atomic_load(&receiver->consumed))
         writer_wake(writer);
 }
 
@@ -59,7 +63,8 @@ static bool has_work(struct journal_writer *writer)
 static void sleep_for(struct journal_writer *writer, uint64_t ns, bool wakes_for_work)
 {
     uint64_t until_ns = clock_mono_ns() + ns;
-    const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
+    const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u),
+                                   .tv_nsec = (long)(until_ns % 1000000000u)};
     pthread_mutex_lock(&writer->lock);
     atomic_store(&writer->sleeping, wakes_for_work);
     if (!wakes_for_work || !has_work(writer))
@@ -83,12 +88,14 @@ static void dequeue_marks_locked(struct journal_writer *writer, uint32_t count)
 {
     writer->mark_count -= count;
     memmove(&writer->marks[0], &writer->marks[count], writer->mark_count * sizeof writer->marks[0]);
-    memmove(&writer->mark_tickets[0], &writer->mark_tickets[count], writer->mark_count * sizeof writer->mark_tickets[0]);
+    memmove(&writer->mark_tickets[0], &writer->mark_tickets[count],
+            writer->mark_count * sizeof writer->mark_tickets[0]);
 }
 
 static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns, struct feed_ticket ticket)
 {
-    struct journal_mark *last = &writer->last_mark, *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
+    struct journal_mark *last = &writer->last_mark,
+                        *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
     uint64_t position = segment_changes_end(writer->options.segment);
     bool same = last->first_ns && last->position == position && last->last_ns < time_ns;
     *last = (struct journal_mark){same ? last->first_ns : time_ns, time_ns, position};
@@ -108,9 +115,11 @@ static bool observe_mark(struct journal_writer *writer, uint64_t time_ns, uint64
     LOCK_GUARD(&writer->lock);
     if (time_ns <= writer->newest_mark_ns)
         return false;
-    /* A new leader raises the shift only to continue right after the previous mark. That mark may be in the partner's journal. */
+    /* A new leader raises the shift only to continue right after the previous mark. That mark may be in the partner's
+     * journal. */
     bool follows_directly = !measured && (int64_t)(shift_ns - writer->mark_timeline.span[0].shift_ns) > 0;
-    if (timeline_observe(&writer->mark_timeline, follows_directly ? time_ns - 1 : writer->newest_mark_ns, time_ns, shift_ns, measured))
+    if (timeline_observe(&writer->mark_timeline, follows_directly ? time_ns - 1 : writer->newest_mark_ns, time_ns,
+                         shift_ns, measured))
         atomic_fetch_add(&writer->timeline_version, 1);
     writer->newest_mark_ns = time_ns;
     return true;
@@ -118,11 +127,13 @@ static bool observe_mark(struct journal_writer *writer, uint64_t time_ns, uint64
 
 bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
 {
-    if (!observe_mark(writer, time_ns, shift_ns, measured)) /* first, so that the backup has the timeline when it confirms the ticket */
+    /* first, so that the backup has the timeline when it confirms the ticket */
+    if (!observe_mark(writer, time_ns, shift_ns, measured))
         return false;
     struct feed *feed = writer->options.feed;
     bool needs_backup = writer->options.start.history && !DEFECT(UNCONFIRMED_MARK);
-    const struct feed_ticket ticket = needs_backup ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
+    const struct feed_ticket ticket =
+        needs_backup ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
     LOCK_GUARD(&writer->lock);
     queue_mark_locked(writer, time_ns, ticket);
     return true;
@@ -152,7 +163,8 @@ static bool attach_marks(struct journal_writer *writer, uint64_t end)
 {
     uint32_t put = 0, dequeued = 0;
     pthread_mutex_lock(&writer->lock);
-    for (; dequeued < writer->mark_count && put < JOURNAL_MARKS && writer->marks[dequeued].position <= end; dequeued++) {
+    for (; dequeued < writer->mark_count && put < JOURNAL_MARKS && writer->marks[dequeued].position <= end;
+         dequeued++) {
         if (writer->marks[dequeued].position < writer->marks_from)
             continue;
         if (!feed_has_confirmed(writer->options.feed, &writer->mark_tickets[dequeued]))
@@ -168,7 +180,8 @@ static bool attach_marks(struct journal_writer *writer, uint64_t end)
     return put > 0;
 }
 
-/** Returns true if an idle node should write an empty block for its marks. Asynchronous mode does so at once, because a power cut rolls back to a mark. */
+/** Returns true if an idle node should write an empty block for its marks. Asynchronous mode does so at once, because a
+ *  power cut rolls back to a mark. */
 static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
 {
     uint64_t pause_ns = writer->options.async ? 0 : JOURNAL_MARK_NS / 2;
@@ -190,7 +203,8 @@ static void set_marks_from(struct journal_writer *writer, uint64_t position)
 /* ---- writing ---- */
 
 /** Appends a block that ends at position `end`. */
-static enum mcomp_status append_block(struct journal_writer *writer, uint32_t flags, const uint8_t *records, size_t bytes, uint64_t end, struct err *err)
+static enum mcomp_status append_block(struct journal_writer *writer, uint32_t flags, const uint8_t *records,
+                                      size_t bytes, uint64_t end, struct err *err)
 {
     struct journal_stamp stamp = writer->options.start;
     if (stamp.history) {
@@ -205,7 +219,9 @@ static enum mcomp_status append_block(struct journal_writer *writer, uint32_t fl
 static size_t get_records(struct journal_writer *writer, uint64_t position, const uint8_t **records)
 {
     LOCK_GUARD(&writer->lock);
-    return atomic_load(&writer->is_detached) ? 0 : segment_changes_get(writer->options.segment, position, JOURNAL_BLOCK_BYTES, records);
+    return atomic_load(&writer->is_detached)
+               ? 0
+               : segment_changes_get(writer->options.segment, position, JOURNAL_BLOCK_BYTES, records);
 }
 
 static void release_records(struct journal_writer *writer, uint64_t end)
@@ -244,7 +260,8 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
     return code;
 }
 
-/** In asynchronous mode, lets replies run ahead of the disk. Every change acknowledged before `time_ns` must be durable. */
+/** In asynchronous mode, lets replies run ahead of the disk. Every change acknowledged before `time_ns` must be
+ *  durable. */
 static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
 {
     if (writer->options.async)
@@ -256,7 +273,8 @@ static bool write_pending(struct journal_writer *writer)
 {
     struct err err;
     enum journal_job job = writer->job;
-    uint64_t taken = atomic_load(&writer->receiver.consumed), end = taken, now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
+    uint64_t taken = atomic_load(&writer->receiver.consumed), end = taken, now_ns = clock_mono_ns(),
+             all = segment_changes_end(writer->options.segment);
     atomic_store(&writer->has_request, false);
     bool marks = all == taken && marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
@@ -267,7 +285,8 @@ static bool write_pending(struct journal_writer *writer)
     enum mcomp_status code = append_records(writer, &end, &err);
     if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
         code = append_block(writer, 0, NULL, 0, end, &err);
-    if (job != JOURNAL_JOB_NONE) /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
+    /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
+    if (job != JOURNAL_JOB_NONE)
         feed_wake_others(writer->options.feed, &writer->receiver);
     bool any = end != taken || writer->job != job || marks;
     if (code == MCOMP_OK && any)
@@ -283,7 +302,8 @@ static bool write_pending(struct journal_writer *writer)
     release_records(writer, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
         writer_clear_old_flags(writer);
-    if (writer->job != JOURNAL_JOB_GAP || DEFECT(REPLY_INSIDE_GAP)) { /* a replay must not stop before the missing changes are all recorded */
+    /* a replay must not stop before the missing changes are all recorded */
+    if (writer->job != JOURNAL_JOB_GAP || DEFECT(REPLY_INSIDE_GAP)) {
         atomic_store(&writer->receiver.stored, end);
         if (end >= all)
             extend_async_lead(writer, now_ns);
@@ -295,7 +315,8 @@ static bool write_pending(struct journal_writer *writer)
 
 /* ---- upkeep of the file ---- */
 
-/** Returns false if the journal file was moved or deleted, so that the next server would not find it. That counts as a disk failure. */
+/** Returns false if the journal file was moved or deleted, so that the next server would not find it. That counts as a
+ *  disk failure. */
 static bool verify_file(struct journal_writer *writer)
 {
     struct err err;
@@ -307,20 +328,24 @@ static bool verify_file(struct journal_writer *writer)
     if (code == MCOMP_OK)
         return true;
     if (code == MCOMP_DATA_LOSS)
-        err_append(&err, ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
+        err_append(
+            &err,
+            ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
     writer_report_failure(writer, &err);
     return false;
 }
 
-/** Writes the durable position to the header, so that a missing block before it is recognised as damage. While changes are being refused and no record is
- *  pending, this write also tests whether the disk works again. If it fails, the next block write reports the error. */
+/** Writes the durable position to the header, so that a missing block before it is recognised as damage. While changes
+ *  are being refused and no record is pending, this write also tests whether the disk works again. If it fails, the
+ *  next block write reports the error. */
 static void record_position(struct journal_writer *writer, bool at_once)
 {
     struct journal *journal = writer->options.journal;
     struct err err;
     uint64_t now_ns = clock_mono_ns();
     bool is_idle = writer->job != JOURNAL_JOB_GAP && !writer_has_records(writer);
-    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) && (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
+    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) &&
+                  (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
     if (atomic_load(&writer->refuses_changes) ? is_idle && !journal_follower_is_attaching(writer) : is_due) {
         writer->header_updated_ns = now_ns;
         atomic_store(&writer->io_started_ns, now_ns);
@@ -350,7 +375,8 @@ void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_p
 static void check_paused(struct journal_writer *writer)
 {
     struct segment_restore ignored;
-    writer->paused = writer->options.follows || segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
+    writer->paused =
+        writer->options.follows || segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
     journal_set_paused(writer->options.journal, writer->paused);
 }
 
@@ -386,7 +412,8 @@ static void *writer_main(void *arg)
             continue;
         }
         check_paused(writer);
-        bool has_file = verify_file(writer), wrote = has_file && (writer->options.follows ? follower_write_pending(writer) : write_pending(writer));
+        bool has_file = verify_file(writer),
+             wrote = has_file && (writer->options.follows ? follower_write_pending(writer) : write_pending(writer));
         if (has_file) {
             writer_store_flags(writer);
             record_position(writer, false);
@@ -426,11 +453,14 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     memcpy(status->problem, writer->problem.text, sizeof status->problem);
     status->unmarked_ns = clock_mono_ns() - writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
-    status->state = fails ? JOURNAL_STATE_FAILS : writer_has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
+    status->state = fails                            ? JOURNAL_STATE_FAILS
+                    : writer_has_usable_base(writer) ? JOURNAL_STATE_WHOLE
+                                                     : JOURNAL_STATE_FIRST;
     uint64_t async_until_ns = atomic_load(&writer->receiver.async_until_ns);
     /* use the same coarse clock as the replies */
     status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
-    status->percent = writer->options.follows ? atomic_load(&writer->follower.percent) : journal_base_percent(writer->base);
+    status->percent =
+        writer->options.follows ? atomic_load(&writer->follower.percent) : journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
     status->last_change_ns = atomic_load(&writer->last_change_ns);
     status->used = atomic_load(&writer->used);
@@ -441,7 +471,8 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
 
 /* ---- starting and stopping ---- */
 
-enum mcomp_status journal_writer_open(struct journal_writer **out, const struct journal_writer_options *options, struct err *err)
+enum mcomp_status journal_writer_open(struct journal_writer **out, const struct journal_writer_options *options,
+                                      struct err *err)
 {
     struct journal_writer *writer = calloc(1, sizeof *writer);
     if (!writer) {
@@ -482,7 +513,9 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
 enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait, struct err *err)
 {
     const struct journal_writer_options *options = &writer->options;
-    enum mcomp_status code = options->follows ? MCOMP_OK : journal_base_start(&writer->base, options->segment, options->feed, recorded_cb, writer, err);
+    enum mcomp_status code =
+        options->follows ? MCOMP_OK
+                         : journal_base_start(&writer->base, options->segment, options->feed, recorded_cb, writer, err);
     if (code != MCOMP_OK)
         return code;
     if (writer->job != JOURNAL_JOB_NONE)
@@ -513,7 +546,8 @@ static bool wait_for_exit(struct journal_writer *writer)
 {
     for (uint32_t i = 0; i < 2 * HANG_NS / IDLE_NS; i++) {
         uint64_t until_ns = clock_mono_ns() + IDLE_NS;
-        const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
+        const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u),
+                                       .tv_nsec = (long)(until_ns % 1000000000u)};
         pthread_mutex_lock(&writer->lock);
         if (!writer->exited)
             (void)pthread_cond_timedwait(&writer->changed, &writer->lock, &until);

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The thread that writes and syncs the node's journal. It is a receiver of the change feed (feed.h), so replies wait until their changes are durable.
+/** The thread that writes and syncs the node's journal. It is a receiver of the change feed (feed.h), so replies wait
+ *  until their changes are durable.
  *
- *  Each round appends all pending records, syncs them as a group, and confirms them. If the disk fails, the server must refuse new changes
- *  (journal_writer_refuses_changes), and the thread retries each second from the records in memory. Replies do not wait for a new journal until its first base
- *  is durable.
+ *  Each round appends all pending records, syncs them as a group, and confirms them. If the disk fails, the server must
+ *  refuse new changes (journal_writer_refuses_changes), and the thread retries each second from the records in memory.
+ *  Replies do not wait for a new journal until its first base is durable.
  *
- *  In asynchronous mode (journal = "1s"), the thread syncs four times a second, and replies do not wait while all changes older than a second are durable. If
- *  the disk falls further behind, they wait as usual. So a power cut loses at most one second of acknowledged changes. */
+ *  In asynchronous mode (journal = "1s"), the thread syncs four times a second, and replies do not wait while all
+ *  changes older than a second are durable. If the disk falls further behind, they wait as usual. So a power cut loses
+ *  at most one second of acknowledged changes. */
 #ifndef SERVER_JOURNAL_WRITER_H
 #define SERVER_JOURNAL_WRITER_H
 
@@ -23,34 +25,39 @@ struct persistent_state;
 struct segment;
 
 struct journal_writer_options {
-    bool async;              /* asynchronous mode: replies may be a second ahead of the disk */
-    struct segment *segment; /* borrowed; not yet in use, and prepared by segment_journal_attach() or segment_journal_resume() */
+    bool async; /* asynchronous mode: replies may be a second ahead of the disk */
+    /* borrowed; not yet in use, and prepared by segment_journal_attach() or segment_journal_resume() */
+    struct segment *segment;
     struct feed *feed;       /* borrowed; the segment's change feed */
     struct journal *journal; /* ownership passes to the writer, even on failure */
     bool is_new;             /* the journal is empty */
     uint64_t feed_capacity;  /* capacity of the feed, from feed_capacity() */
     bool awaits_first_base;  /* replies wait until a new journal has its first base */
     bool follows;            /* the records come from the node's primary (follower.h) */
-    struct journal_stamp start;     /* for a primary with two copies: the history and the LSN of the next record; otherwise zero */
+    /* for a primary with two copies: the history and the LSN of the next record; otherwise zero */
+    struct journal_stamp start;
     struct persistent_state *state; /* borrowed */
 };
 
-/** Returns true if the journal has space for a new base, or the rest of an interrupted one, and for concurrent client writes. It may not if servers were
- *  killed again and again under load; then it must be re-created. */
+/** Returns true if the journal has space for a new base, or the rest of an interrupted one, and for concurrent client
+ *  writes. It may not if servers were killed again and again under load; then it must be re-created. */
 bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes);
 
 /** Creates the writer and turns on the recording of changes. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status journal_writer_open(struct journal_writer **writer, const struct journal_writer_options *options, struct err *err);
+MUST_CHECK enum mcomp_status journal_writer_open(struct journal_writer **writer,
+                                                 const struct journal_writer_options *options, struct err *err);
 
-/** Starts the threads. With `wait`, blocks until the journal has a complete base, which can take long for a large segment.
+/** Starts the threads. With `wait`, blocks until the journal has a complete base, which can take long for a large
+ *  segment.
  *  Errors: those of pthread_create(3), and with `wait` those of the disk. */
 MUST_CHECK enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait, struct err *err);
 
-/** Announces shutdown. If the disk then fails, waiting replies are dropped instead of blocking the shutdown. Accepts NULL. */
+/** Announces shutdown. If the disk then fails, waiting replies are dropped instead of blocking the shutdown. Accepts
+ *  NULL. */
 void journal_writer_begin_stop(struct journal_writer *writer);
 
-/** Flushes the remaining records and stops the threads. No thread may still change the segment. Returns false if the disk hangs, in which case the process
- *  must exit. Accepts NULL. */
+/** Flushes the remaining records and stops the threads. No thread may still change the segment. Returns false if the
+ *  disk hangs, in which case the process must exit. Accepts NULL. */
 MUST_CHECK bool journal_writer_stop(struct journal_writer *writer);
 void journal_writer_free(struct journal_writer *writer);
 
@@ -60,28 +67,34 @@ void journal_writer_check_disk(struct journal_writer *writer);
 /** Returns for how long the write or sync in progress has run, or 0. Any thread. */
 uint64_t journal_writer_busy_ns(const struct journal_writer *writer);
 
-/** Returns the durable position that is stored in the file's header. It catches up with the last change within a second. Thread-safe. */
+/** Returns the durable position that is stored in the file's header. It catches up with the last change within a
+ *  second. Thread-safe. */
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer);
 
-/** Reports a bad block that journal_scrub_step() has found. The writer then appends a new base, so that a replay no longer needs the block. Any thread. */
+/** Reports a bad block that journal_scrub_step() has found. The writer then appends a new base, so that a replay no
+ *  longer needs the block. Any thread. */
 void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset);
 
-/** Returns true if changes must be refused because the journal cannot store them. Returns false for NULL. Any thread. */
+/** Returns true if changes must be refused because the journal cannot store them. Returns false for NULL. Any
+ *  thread. */
 static inline bool journal_writer_refuses_changes(const struct journal_writer *writer)
 {
     return writer && atomic_load_explicit((const _Atomic bool *)writer, memory_order_relaxed);
 }
 
-/** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's steady clock. Writes must be frozen on
- *  all nodes. shift_ns and measured are as for timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks.
- *  With two copies, the mark is written only once the backup has confirmed it, so a deposed primary never shows data that was not acknowledged.
+/** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's
+ *  steady clock. Writes must be frozen on all nodes. shift_ns and measured are as for timeline_observe(). Returns
+ *  false, and records nothing, unless the time is later than that of all earlier marks. With two copies, the mark is
+ *  written only once the backup has confirmed it, so a deposed primary never shows data that was not acknowledged.
  *  Thread-safe, like the next three functions. */
-MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);
+MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns,
+                                        bool measured);
 
 /** Records an earlier mark again, after the node has rolled back to it. */
 void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns);
 
-/** Returns the steady-clock time of the newest mark, or 0. Sets *shift_ns to the shift that was recorded with it (see timeline_observe()). */
+/** Returns the steady-clock time of the newest mark, or 0. Sets *shift_ns to the shift that was recorded with it (see
+ *  timeline_observe()). */
 uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns);
 
 /** Converts the steady-clock time of a mark to the leader's wall-clock time. */
@@ -95,15 +108,15 @@ enum journal_state {
 
 struct journal_writer_status {
     enum journal_state state;
-    uint32_t percent;     /* progress of the first base */
-    uint64_t bytes;       /* size of the ring */
-    uint64_t used;        /* bytes in use */
-    uint64_t syncs;       /* number of syncs since the start */
-    uint64_t sync_ns;     /* total time of all syncs */
-    uint64_t slow_syncs;  /* syncs that took longer than JOURNAL_SLOW_NS */
-    uint64_t unmarked_ns; /* time since the last mark was written, or since the start */
+    uint32_t percent;        /* progress of the first base */
+    uint64_t bytes;          /* size of the ring */
+    uint64_t used;           /* bytes in use */
+    uint64_t syncs;          /* number of syncs since the start */
+    uint64_t sync_ns;        /* total time of all syncs */
+    uint64_t slow_syncs;     /* syncs that took longer than JOURNAL_SLOW_NS */
+    uint64_t unmarked_ns;    /* time since the last mark was written, or since the start */
     uint64_t last_change_ns; /* wall-clock time of the last change on disk, up to a second too early; 0 if unknown */
-    bool late;            /* in asynchronous mode, replies wait because the disk is over a second behind */
+    bool late;               /* in asynchronous mode, replies wait because the disk is over a second behind */
     char problem[ERR_TEXT_BYTES]; /* the error, in state JOURNAL_STATE_FAILS */
 };
 #define JOURNAL_SLOW_NS UINT64_C(100000000)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The state of a journal's writer, and the functions that its files share. They run on the writer's thread unless noted. Private to this directory. */
+/** The state of a journal's writer, and the functions that its files share. They run on the writer's thread unless
+ *  noted. Private to this directory. */
 #ifndef SERVER_JOURNAL_WRITER_INTERNAL_H
 #define SERVER_JOURNAL_WRITER_INTERNAL_H
 
@@ -10,16 +11,18 @@
 #include "server/request/feed.h"
 
 #define HANG_NS UINT64_C(10000000000) /* a sync that takes this long counts as failed */
-#define QUEUED_MARKS 8u /* capacity of the queue of unwritten marks */
-#define RESERVED_BASES 3u /* free space needed to start a base, in base sizes: one for it, one for concurrent writes, one for an interrupted base */
+#define QUEUED_MARKS 8u               /* capacity of the queue of unwritten marks */
+/* free space needed to start a base, in base sizes: one for it, one for concurrent writes, one for an interrupted
+ * base */
+#define RESERVED_BASES 3u
 
 /** What a follower's journal is in the middle of, as of its last block. */
 struct follower_state {
     bool in_gap;
     enum {
-        CHECKPOINT_NONE,     /* none is running, or the journal lacks its start */
+        CHECKPOINT_NONE, /* none is running, or the journal lacks its start */
         CHECKPOINT_ARRIVING,
-        CHECKPOINT_RECEIVED  /* it is complete, but not the base yet */
+        CHECKPOINT_RECEIVED /* it is complete, but not the base yet */
     } checkpoint;
 };
 
@@ -30,61 +33,66 @@ struct follower {
     _Atomic uint32_t request;  /* enum journal_follower_start of a pending journal_follower_attach(), or 0 */
     struct journal_stamp next; /* its argument */
     _Atomic uint64_t committed;
-    _Atomic uint32_t percent;  /* progress of the checkpoint */
+    _Atomic uint32_t percent; /* progress of the checkpoint */
     _Atomic bool wants_checkpoint, is_full, has_ended;
 };
 
 struct journal_writer {
-    _Atomic bool refuses_changes;     /* must be first, for journal_writer_refuses_changes() */
+    _Atomic bool refuses_changes; /* must be first, for journal_writer_refuses_changes() */
     struct receiver receiver;
     struct journal_writer_options options;
     struct journal_base *base; /* owned */
     pthread_t thread;
     bool started;
     /* Used only by the writer thread. */
-    enum journal_job job;      /* current job of the base thread */
+    enum journal_job job;          /* current job of the base thread */
     struct journal_location begin; /* where the base in progress starts */
-    uint64_t last_base_end;    /* position after the last base that this writer has completed, or 0 */
-    struct journal_fork fork;  /* the header's fork when the writer was opened; constant */
-    uint64_t lsn_offset;       /* LSN minus position; constant, and readable by any thread, for a primary */
+    uint64_t last_base_end;        /* position after the last base that this writer has completed, or 0 */
+    struct journal_fork fork;      /* the header's fork when the writer was opened; constant */
+    uint64_t lsn_offset;           /* LSN minus position; constant, and readable by any thread, for a primary */
     struct follower follower;
-    bool paused;               /* the node is not serving clients, as during a restore */
-    uint64_t awaited;          /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
-    uint64_t verified_ns, header_updated_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
+    bool paused; /* the node is not serving clients, as during a restore */
+    /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
+    uint64_t awaited;
+    /* when the file was last checked, and when its header last got the durable position; monotonic */
+    uint64_t verified_ns, header_updated_ns;
     /* Shared between threads. */
     _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
-    _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
-    _Atomic bool damaged;      /* a replay from the newest base would fail */
+    /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
+    _Atomic uint64_t bad_offset, bad_base_position;
+    _Atomic bool damaged; /* a replay from the newest base would fail */
     _Atomic bool sleeping, is_complete;
-    _Atomic bool has_request;  /* there is work other than records, such as a finished job */
+    _Atomic bool has_request;                    /* there is work other than records, such as a finished job */
     _Atomic uint32_t wanted_flags, stored_flags; /* enum journal_flag */
     _Atomic uint64_t checkpoint_request; /* 1 + the position of a pending journal_writer_request_checkpoint(), or 0 */
-    _Atomic uint64_t checkpoint_from;    /* position from which a partner needs the records to use the running checkpoint; UINT64_MAX if none is needed */
-    _Atomic bool expedites_checkpoint;   /* a journal_writer_expedite_checkpoint() is pending */
-    _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
-    _Atomic bool stopping;          /* the server is shutting down */
-    _Atomic bool must_exit;         /* no thread changes the segment any more */
-    _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
-    _Atomic bool is_detached;       /* the ring no longer keeps records for this writer (detached.h); set under `lock` */
-    _Atomic bool has_recovered;     /* it is detached, and the disk works again */
+    /* position from which a partner needs the records to use the running checkpoint; UINT64_MAX if none is needed */
+    _Atomic uint64_t checkpoint_from;
+    _Atomic bool expedites_checkpoint; /* a journal_writer_expedite_checkpoint() is pending */
+    _Atomic bool expedited;            /* async mode: a reply is waiting, so sync now */
+    _Atomic bool stopping;             /* the server is shutting down */
+    _Atomic bool must_exit;            /* no thread changes the segment any more */
+    _Atomic bool given_up;             /* the disk failed during shutdown, and waiting replies were dropped */
+    _Atomic bool is_detached;   /* the ring no longer keeps records for this writer (detached.h); set under `lock` */
+    _Atomic bool has_recovered; /* it is detached, and the disk works again */
     _Atomic uint64_t timeline_version; /* see journal_writer_timeline_version() */
-    _Atomic uint64_t last_change_ns; /* copy of journal_last_change_utc() */
-    _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
+    _Atomic uint64_t last_change_ns;   /* copy of journal_last_change_utc() */
+    _Atomic uint64_t io_started_ns;    /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
-    pthread_mutex_t lock;           /* guards the fields below */
-    pthread_cond_t work;            /* signalled when there are records to write */
-    pthread_cond_t changed;         /* signalled when the journal becomes complete or fails, or the thread exits */
-    struct err problem;             /* the current failure, or MCOMP_OK */
+    pthread_mutex_t lock;   /* guards the fields below */
+    pthread_cond_t work;    /* signalled when there are records to write */
+    pthread_cond_t changed; /* signalled when the journal becomes complete or fails, or the thread exits */
+    struct err problem;     /* the current failure, or MCOMP_OK */
     bool exited;
-    struct journal_stamp stamp;     /* see journal_writer_get_stamp() */
-    struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
-    struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
+    struct journal_stamp stamp;                    /* see journal_writer_get_stamp() */
+    struct journal_mark last_mark;                 /* the newest mark, merged with earlier ones at the same position */
+    struct journal_mark marks[QUEUED_MARKS];       /* marks not yet written, oldest first */
     struct feed_ticket mark_tickets[QUEUED_MARKS]; /* each mark is written only once its ticket is confirmed */
     uint32_t mark_count;
-    uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
+    uint64_t newest_mark_ns; /* time of the newest mark, written or not */
     struct timeline mark_timeline;
-    uint64_t marked_ns;        /* when a mark was last written, monotonic */
-    uint64_t marks_from;       /* marks before this position are invalid, because the journal lacks changes from that period */
+    uint64_t marked_ns; /* when a mark was last written, monotonic */
+    /* marks before this position are invalid, because the journal lacks changes from that period */
+    uint64_t marks_from;
 };
 
 /* ---- disk.c ---- */
@@ -110,12 +118,15 @@ void writer_clear_failure(struct journal_writer *writer);
 MUST_CHECK enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err);
 
 /** Writes the header, and reports a failure. Errors: as journal_write_info(). */
-MUST_CHECK enum mcomp_status writer_write_header(struct journal_writer *writer, const struct journal_info *info, struct err *err);
+MUST_CHECK enum mcomp_status writer_write_header(struct journal_writer *writer, const struct journal_info *info,
+                                                 struct err *err);
 
-/** Records in the header that no acknowledged change is missing. If this write fails, a later replay only assigns a new segment id unnecessarily. */
+/** Records in the header that no acknowledged change is missing. If this write fails, a later replay only assigns a new
+ *  segment id unnecessarily. */
 void writer_clear_lag_flag(struct journal_writer *writer);
 
-/** Returns true if journal_append() has failed because the ring is full. Unlike other errors, that keeps the blocks since the last sync. */
+/** Returns true if journal_append() has failed because the ring is full. Unlike other errors, that keeps the blocks
+ *  since the last sync. */
 static inline bool writer_is_out_of_space(enum mcomp_status code, const struct err *err)
 {
     return code == MCOMP_RESOURCE_EXHAUSTED && err->sys_errno == 0;
@@ -126,11 +137,12 @@ static inline bool writer_is_out_of_space(enum mcomp_status code, const struct e
 /** Returns true if the journal has space for this many bases, and for the records that may be pending. */
 bool writer_has_space_for(const struct journal_writer *writer, uint32_t bases);
 
-/** Makes replays start at a checkpoint whose records are all synced. Returns false, and reports the failure, if the header cannot be written. */
+/** Makes replays start at a checkpoint whose records are all synced. Returns false, and reports the failure, if the
+ *  header cannot be written. */
 bool writer_set_base(struct journal_writer *writer, const struct journal_location *begin, uint64_t end);
 
-/** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out. Older blocks are freed only
- *  when a base is complete. */
+/** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out.
+ *  Older blocks are freed only when a base is complete. */
 void writer_manage_bases(struct journal_writer *writer);
 
 /* ---- replicated.c ---- */
@@ -147,7 +159,8 @@ void writer_clear_old_flags(struct journal_writer *writer);
 /** Tests whether the disk of a detached writer works again. */
 void detached_probe_disk(struct journal_writer *writer);
 
-/** Implements journal_writer_request_checkpoint() for a detached writer, whose thread may hang. Call it on the thread that detached it. */
+/** Implements journal_writer_request_checkpoint() for a detached writer, whose thread may hang. Call it on the thread
+ *  that detached it. */
 void detached_request_checkpoint(struct journal_writer *writer, uint64_t position);
 
 /* ---- follower.c ---- */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Every move sends at most half of the difference between two nodes, so the sum of the squares of all loads falls, and nothing goes back and forth. Several
- * nodes may send at once: a running migration already counts for its target. */
+/* Every move sends at most half of the difference between two nodes, so the sum of the squares of all loads falls, and
+ * nothing goes back and forth. Several nodes may send at once: a running migration already counts for its target. */
 #include "server/migration/balance.h"
 
 #include <stdlib.h>
@@ -33,7 +33,8 @@ static void sum_loads(const struct migration_context *context, struct loads *loa
     const struct region_directory *directory = &context->directory;
     uint64_t total = 0;
     *loads = (struct loads){.nodes = context->node->config->nodes + directory->added_nodes};
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
         if (is_structure(entry) || (entry->state == REGION_IN_USE && migration_is_target(entry)))
             loads->bytes[entry->info.address / directory->segment_bytes] += entry->info.bytes;
         total += is_structure(entry) ? entry->info.bytes : 0;
@@ -41,12 +42,14 @@ static void sum_loads(const struct migration_context *context, struct loads *loa
     loads->average = total / loads->nodes;
 }
 
-/** Returns the added node with the least load if that is under three quarters of the average, or MCOMP_NO_NODE. Marks it as tried. */
+/** Returns the added node with the least load if that is under three quarters of the average, or MCOMP_NO_NODE. Marks
+ *  it as tried. */
 static uint32_t next_receiver(const struct loads *loads, uint32_t first_added, bool *tried)
 {
     uint32_t best = MCOMP_NO_NODE;
     for (uint32_t node = first_added; node < loads->nodes; node++)
-        if (!tried[node] && loads->bytes[node] < loads->average / 4 * 3 && (best == MCOMP_NO_NODE || loads->bytes[node] < loads->bytes[best]))
+        if (!tried[node] && loads->bytes[node] < loads->average / 4 * 3 &&
+            (best == MCOMP_NO_NODE || loads->bytes[node] < loads->bytes[best]))
             best = node;
     if (best != MCOMP_NO_NODE)
         tried[best] = true;
@@ -57,27 +60,33 @@ static uint32_t next_receiver(const struct loads *loads, uint32_t first_added, b
 
 static bool have_same_name(const char *a, const char *b)
 {
-    return !region_parse_part_name(a, NULL) && !region_parse_part_name(b, NULL) && strcmp(strchr(a, '/'), strchr(b, '/')) == 0;
+    return !region_parse_part_name(a, NULL) && !region_parse_part_name(b, NULL) &&
+           strcmp(strchr(a, '/'), strchr(b, '/')) == 0;
 }
 
 /* Among equals the lowest go first, which leaves one gap instead of many. */
 static int compare_largest_first(const void *a, const void *b)
 {
     const struct group *left = a, *right = b;
-    return left->bytes != right->bytes ? (left->bytes < right->bytes ? 1 : -1) : left->address < right->address ? -1 : left->address > right->address;
+    return left->bytes != right->bytes      ? (left->bytes < right->bytes ? 1 : -1)
+           : left->address < right->address ? -1
+                                            : left->address > right->address;
 }
 
-/** Lists the groups of this node, and returns their number. `groups` is zeroed, and has space for all entries of the directory. */
+/** Lists the groups of this node, and returns their number. `groups` is zeroed, and has space for all entries of the
+ *  directory. */
 static size_t list_groups(struct migration_context *context, struct group *groups)
 {
     const struct region_directory *directory = &context->directory;
     size_t count = 0;
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
         struct migration_part part;
         if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK)
             continue;
         struct group *group = groups;
-        while (group < groups + count && (group->count == GROUP_MAX || !have_same_name(group->name[0], entry->info.name)))
+        while (group < groups + count &&
+               (group->count == GROUP_MAX || !have_same_name(group->name[0], entry->info.name)))
             group++;
         count += group == groups + count;
         group->address = group->count ? group->address : entry->info.address;
@@ -100,7 +109,8 @@ static enum mcomp_status send_part(struct migration_context *context, const char
     enum mcomp_status status = migration_read_part(context, entry, &part);
     if (status == MCOMP_OK && split_needs_ranges(&part)) {
         status = split_assign_ranges(context, &part);
-        return status == MCOMP_OK ? migration_fail(context, MCOMP_ABORTED, "its parts have just got their ranges") : status;
+        return status == MCOMP_OK ? migration_fail(context, MCOMP_ABORTED, "its parts have just got their ranges")
+                                  : status;
     }
     if (status == MCOMP_OK)
         status = migration_find_target(context, &part, node, entry->info.bytes, &plan);
@@ -125,7 +135,8 @@ static enum mcomp_status send_group(struct migration_context *context, const str
 }
 
 /** Sends the largest group that the node can take. Errors: NOT_FOUND if there is none. */
-static enum mcomp_status send_to_node(struct migration_context *context, const struct group *groups, size_t count, uint32_t node, uint64_t max_bytes)
+static enum mcomp_status send_to_node(struct migration_context *context, const struct group *groups, size_t count,
+                                      uint32_t node, uint64_t max_bytes)
 {
     uint64_t free_bytes = region_free_bytes(&context->directory, node);
     for (const struct group *group = groups; group < groups + count; group++) {
@@ -145,7 +156,8 @@ enum mcomp_status balance_send(struct migration_context *context)
     struct loads loads;
     sum_loads(context, &loads);
     uint64_t own = loads.bytes[context->node->number];
-    uint32_t first_added = context->node->config->nodes, node = own > loads.average ? next_receiver(&loads, first_added, tried) : MCOMP_NO_NODE;
+    uint32_t first_added = context->node->config->nodes,
+             node = own > loads.average ? next_receiver(&loads, first_added, tried) : MCOMP_NO_NODE;
     if (node == MCOMP_NO_NODE)
         return migration_fail(context, MCOMP_NOT_FOUND, "the nodes are balanced");
     struct group *groups = calloc(context->directory.count, sizeof *groups);

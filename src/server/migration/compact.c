@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The steps ignore the seal. No migration of this node runs meanwhile, and a cutover that arrives late has a copy that is still marked for compaction. */
+/* The steps ignore the seal. No migration of this node runs meanwhile, and a cutover that arrives late has a copy that
+ * is still marked for compaction. */
 #include "server/migration/compact.h"
 
 #include <semaphore.h>
@@ -32,14 +33,16 @@ static enum step_result run_compact_block(struct segment_step *step, const uint8
 {
     struct slice *slice = step->arg;
     const struct step_span *block = &step->span[1];
-    const struct dict_full_block full = {.from_block = bytes + block->offset, .released_ids = slice->garbage.id, .released_count = slice->garbage.count};
+    const struct dict_full_block full = {
+        .from_block = bytes + block->offset, .released_ids = slice->garbage.id, .released_count = slice->garbage.count};
     struct dict dict;
     if (dict_lookup_parse_header(&slice->structure, bytes + slice->structure.offset, &dict, &slice->err) != MCOMP_OK ||
         slice->structure.offset + dict_block_offset(&dict, slice->compactor->block) != block->offset ||
         dict_discard_foreign_keys(&dict, &full, &slice->compaction) != DICT_DONE)
         return STEP_NOTHING;
     if (slice->compaction.from_bytes > 0)
-        step->store[step->store_count++] = (struct step_store){block->offset, slice->compaction.from_bytes, slice->compaction.from};
+        step->store[step->store_count++] =
+            (struct step_store){block->offset, slice->compaction.from_bytes, slice->compaction.from};
     return STEP_DONE;
 }
 
@@ -51,7 +54,8 @@ static enum step_result run_clear_flag(struct segment_step *step, const uint8_t 
     if (dict_lookup_parse_header(&slice->structure, slice->header, &dict, &slice->err) != MCOMP_OK)
         return STEP_NOTHING;
     dict_clear_foreign_keys(slice->header);
-    step->store[step->store_count++] = (struct step_store){slice->structure.offset, DICT_RANGE_FIELDS_BYTES, slice->header};
+    step->store[step->store_count++] =
+        (struct step_store){slice->structure.offset, DICT_RANGE_FIELDS_BYTES, slice->header};
     return STEP_DONE;
 }
 
@@ -67,7 +71,10 @@ static enum segment_outcome compact_block(struct slice *slice, const struct exec
     const struct dict *dict = &slice->lookup.dict;
     uint64_t offset = slice->structure.offset, block = offset + dict_block_offset(dict, slice->compactor->block);
     struct segment_step step = {.span = {{offset, DICT_HEADER_BYTES, false}, {block, DICT_BLOCK_BYTES, true}},
-                                .span_count = 2, .store_bytes = DICT_BLOCK_BYTES, .run = run_compact_block, .arg = slice};
+                                .span_count = 2,
+                                .store_bytes = DICT_BLOCK_BYTES,
+                                .run = run_compact_block,
+                                .arg = slice};
     slice->garbage.count = 0;
     enum segment_outcome outcome = SEGMENT_DONE;
     if (dict->has_pieces)
@@ -80,20 +87,26 @@ static enum segment_outcome compact_blocks(struct slice *slice, const struct exe
 {
     struct compactor *compactor = slice->compactor;
     struct structure_time time = {0};
-    slice->structure = (struct structure_ref){.offset = compactor->part.offset, .length = compactor->part.length, .id = compactor->part.id};
+    slice->structure = (struct structure_ref){
+        .offset = compactor->part.offset, .length = compactor->part.length, .id = compactor->part.id};
     slice->lookup = (struct dict_lookup){.executor = executor, .structure = &slice->structure, .err = &slice->err};
-    enum segment_outcome outcome = dictionary_read_header(executor, &slice->structure, &slice->lookup.dict, &slice->err);
+    enum segment_outcome outcome =
+        dictionary_read_header(executor, &slice->structure, &slice->lookup.dict, &slice->err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, &slice->structure, &time);
     slice->lookup.now_us = time.now_us;
-    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < SLICE_BLOCKS && compactor->block < slice->lookup.dict.used; i++) {
+    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < SLICE_BLOCKS && compactor->block < slice->lookup.dict.used;
+         i++) {
         outcome = compact_block(slice, executor);
         compactor->block += outcome == SEGMENT_DONE;
     }
     if (outcome != SEGMENT_DONE || compactor->block < slice->lookup.dict.used)
         return outcome;
-    struct segment_step step = {.span = {{slice->structure.offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = DICT_RANGE_FIELDS_BYTES,
-                                .run = run_clear_flag, .arg = slice};
+    struct segment_step step = {.span = {{slice->structure.offset, DICT_HEADER_BYTES, true}},
+                                .span_count = 1,
+                                .store_bytes = DICT_RANGE_FIELDS_BYTES,
+                                .run = run_clear_flag,
+                                .arg = slice};
     outcome = execute_step(executor, &step);
     compactor->part.id = outcome == SEGMENT_DONE ? 0 : compactor->part.id;
     return outcome;
@@ -104,9 +117,12 @@ static void run_slice(struct task *task, const struct executor *executor)
     struct slice *slice = (struct slice *)task;
     const struct node *node = executor->node;
     uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
-    bool is_same_memory = ticket && migration_restore_id(node) == slice->compactor->restore_id; /* A restore brings back keys in the finished blocks. */
+    /* A restore brings back keys in the finished blocks. */
+    bool is_same_memory = ticket && migration_restore_id(node) == slice->compactor->restore_id;
     /* The epoch is compared inside the gate, where a change of owner waits for the slice. */
-    slice->outcome = !is_same_memory ? SEGMENT_UNDONE : compact_needs_check(node, slice->compactor) ? SEGMENT_DONE : compact_blocks(slice, executor);
+    slice->outcome = !is_same_memory                               ? SEGMENT_UNDONE
+                     : compact_needs_check(node, slice->compactor) ? SEGMENT_DONE
+                                                                   : compact_blocks(slice, executor);
     if (ticket)
         restore_gate_leave(node->gate, executor->writer, ticket);
     sem_post(&slice->done);
@@ -118,21 +134,26 @@ static bool needs_compaction(const struct node *node, const struct structure_rec
     struct dict dict;
     struct err err;
     if (segment_read(node->segment, record->offset, sizeof header, header, true) != SEGMENT_DONE ||
-        dict_parse_header(header, record->length, &dict, &err) != MCOMP_OK || dict.id != record->id || !dict.has_foreign_keys)
+        dict_parse_header(header, record->length, &dict, &err) != MCOMP_OK || dict.id != record->id ||
+        !dict.has_foreign_keys)
         return false;
-    /* A user who may write only the header must not make the node remove keys from blocks that the user may only read. */
-    const struct migration_part part = {.entry.info = {.address = node->base + record->offset, .bytes = record->length}};
+    /* A user who may write only the header must not make the node remove keys from blocks that the user may only
+     * read. */
+    const struct migration_part part = {
+        .entry.info = {.address = node->base + record->offset, .bytes = record->length}};
     return migration_keeps_rights(&part, part.entry.info.address, part.entry.info.bytes);
 }
 
-/** Continues the search in the structure table. Returns false at its end, so that a part that cannot be compacted is tried only once per round. */
+/** Continues the search in the structure table. Returns false at its end, so that a part that cannot be compacted is
+ *  tried only once per round. */
 static bool find_part(const struct node *node, struct compactor *compactor)
 {
     compactor->restore_id = migration_restore_id(node);
     compactor->block = 0;
     compactor->region_epoch = 0;
     while (compactor->index < STRUCTURES_MAX)
-        if (structure_table_get(node->structures, compactor->index++, &compactor->part) && needs_compaction(node, &compactor->part))
+        if (structure_table_get(node->structures, compactor->index++, &compactor->part) &&
+            needs_compaction(node, &compactor->part))
             return true;
     *compactor = (struct compactor){0};
     return false;
@@ -140,7 +161,8 @@ static bool find_part(const struct node *node, struct compactor *compactor)
 
 bool compact_select_part(const struct node *node, struct compactor *compactor)
 {
-    return !restore_gate_is_closed(node->gate) && !journal_writer_refuses_changes(node->journal) && (compactor->part.id || find_part(node, compactor));
+    return !restore_gate_is_closed(node->gate) && !journal_writer_refuses_changes(node->journal) &&
+           (compactor->part.id || find_part(node, compactor));
 }
 
 bool compact_needs_check(const struct node *node, const struct compactor *compactor)
@@ -153,11 +175,13 @@ bool compact_check_entry(const struct migration_context *context, struct compact
     struct structure_record *part = &compactor->part;
     uint64_t address = context->node->base + part->offset;
     const struct region_entry *entry = region_find_overlap(&context->directory, address, address + 1, NULL);
-    if (entry && entry->state == REGION_IN_USE && !entry->is_suspect && entry->info.address == address && entry->info.bytes >= part->length) {
+    if (entry && entry->state == REGION_IN_USE && !entry->is_suspect && entry->info.address == address &&
+        entry->info.bytes >= part->length) {
         compactor->region_epoch = region_epoch;
         return true;
     }
-    structure_table_forget(context->node->structures, part->id, part->offset); /* The next request registers a real part again. */
+    /* The next request registers a real part again. */
+    structure_table_forget(context->node->structures, part->id, part->offset);
     part->id = 0;
     return false;
 }

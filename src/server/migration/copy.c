@@ -13,17 +13,22 @@
 
 #define CHUNK_BYTES_MAX (512u << 10)
 
-enum mcomp_status part_copy_open(struct part_copy *copy, struct migration_context *context, const struct migration_part *part,
-                                 const struct migration_plan *plan, uint64_t token)
+enum mcomp_status part_copy_open(struct part_copy *copy, struct migration_context *context,
+                                 const struct migration_part *part, const struct migration_plan *plan, uint64_t token)
 {
     uint64_t chunk_bytes = mcomp_max_message(context->call.grid) / 2;
-    *copy = (struct part_copy){.context = context, .part = part, .address = plan->address, .layout = dict_layout_of_copy(&part->dict, plan->bytes),
-                               .token = token, .buffer_bytes = chunk_bytes < CHUNK_BYTES_MAX ? (uint32_t)chunk_bytes : CHUNK_BYTES_MAX};
+    *copy = (struct part_copy){.context = context,
+                               .part = part,
+                               .address = plan->address,
+                               .layout = dict_layout_of_copy(&part->dict, plan->bytes),
+                               .token = token,
+                               .buffer_bytes = chunk_bytes < CHUNK_BYTES_MAX ? (uint32_t)chunk_bytes : CHUNK_BYTES_MAX};
     if (copy->layout.blocks < part->dict.used)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the target is too short for its blocks");
     copy->page_writes = calloc(part->entry.info.bytes / PAGE_BYTES + 1, sizeof *copy->page_writes);
     copy->buffer = malloc(copy->buffer_bytes);
-    return copy->page_writes && copy->buffer ? MCOMP_OK : migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
+    return copy->page_writes && copy->buffer ? MCOMP_OK
+                                             : migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
 }
 
 void part_copy_close(struct part_copy *copy)
@@ -32,15 +37,18 @@ void part_copy_close(struct part_copy *copy)
     free(copy->buffer);
 }
 
-enum mcomp_status part_copy_read_header(const struct part_copy *copy, uint8_t header[DICT_HEADER_BYTES], struct dict *dict)
+enum mcomp_status part_copy_read_header(const struct part_copy *copy, uint8_t header[DICT_HEADER_BYTES],
+                                        struct dict *dict)
 {
     const struct migration_part *part = copy->part;
     struct err err;
-    /* Users can rewrite the header. The target's layout was computed for the fields that are compared here, so they keep the copy within both regions. */
+    /* Users can rewrite the header. The target's layout was computed for the fields that are compared here, so they
+     * keep the copy within both regions. */
     if (segment_read(copy->context->node->segment, part->offset, DICT_HEADER_BYTES, header, true) != SEGMENT_DONE)
         return migration_fail(copy->context, MCOMP_UNAVAILABLE, "a transaction has locked its header");
-    if (dict_parse_header(header, part->entry.info.bytes, dict, &err) != MCOMP_OK || dict->id != part->dict.id || dict->first != part->dict.first ||
-        dict->slots != part->dict.slots || !dict->attempts != !part->dict.attempts || dict->used > copy->layout.blocks)
+    if (dict_parse_header(header, part->entry.info.bytes, dict, &err) != MCOMP_OK || dict->id != part->dict.id ||
+        dict->first != part->dict.first || dict->slots != part->dict.slots || !dict->attempts != !part->dict.attempts ||
+        dict->used > copy->layout.blocks)
         return migration_fail(copy->context, MCOMP_ABORTED, "it was dropped or changed during its migration");
     return MCOMP_OK;
 }
@@ -65,13 +73,16 @@ static enum mcomp_status send_chunk(struct part_copy *copy)
         update_write(&update, copy->address + range->offset, data, range->bytes);
     copy->range_count = copy->filled_bytes = 0;
     enum mcomp_status status = update_commit(&update);
-    return update.failed_compares ? migration_fail(copy->context, MCOMP_ABORTED, "its target was dropped or restored") : status;
+    return update.failed_compares ? migration_fail(copy->context, MCOMP_ABORTED, "its target was dropped or restored")
+                                  : status;
 }
 
 /** Adds a page of the target to the chunk, which is sent first if it is full. */
 static enum mcomp_status add_page(struct part_copy *copy, uint64_t offset, const void *bytes)
 {
-    enum mcomp_status status = copy->filled_bytes + PAGE_BYTES > copy->buffer_bytes || copy->range_count == COPY_RANGES_MAX ? send_chunk(copy) : MCOMP_OK;
+    enum mcomp_status status =
+        copy->filled_bytes + PAGE_BYTES > copy->buffer_bytes || copy->range_count == COPY_RANGES_MAX ? send_chunk(copy)
+                                                                                                     : MCOMP_OK;
     struct copy_range *last = copy->range_count > 0 ? &copy->range[copy->range_count - 1] : NULL;
     if (status != MCOMP_OK)
         return status;
@@ -84,13 +95,14 @@ static enum mcomp_status add_page(struct part_copy *copy, uint64_t offset, const
     return MCOMP_OK;
 }
 
-/** Adds the pages of an enlarged slot table that one page of the source's table becomes. The words name their blocks explicitly, because the block of a
- *  zero word depends on the number of slots. */
+/** Adds the pages of an enlarged slot table that one page of the source's table becomes. The words name their blocks
+ *  explicitly, because the block of a zero word depends on the number of slots. */
 static enum mcomp_status add_enlarged_table_page(struct part_copy *copy, uint64_t offset, const uint8_t *page)
 {
     enum { WORDS = PAGE_BYTES / DICT_WORD_BYTES };
     const struct dict *source = &copy->part->dict;
-    uint32_t factor = copy->layout.slots / source->slots, first_slot = (uint32_t)((offset - DICT_TABLE_AT) / DICT_WORD_BYTES), words[WORDS];
+    uint32_t factor = copy->layout.slots / source->slots,
+             first_slot = (uint32_t)((offset - DICT_TABLE_AT) / DICT_WORD_BYTES), words[WORDS];
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < factor && status == MCOMP_OK; i++) {
         for (uint32_t j = 0; j < WORDS; j++) {
@@ -115,7 +127,8 @@ static enum mcomp_status copy_page(struct part_copy *copy, uint64_t offset, stru
     const struct dict *source = &copy->part->dict;
     struct segment *segment = copy->context->node->segment;
     uint64_t *copied_writes = &copy->page_writes[offset / PAGE_BYTES];
-    uint64_t writes = segment_page_writes(segment, copy->part->offset + offset) + 1; /* before the bytes, so that no change is missed */
+    /* before the bytes, so that no change is missed */
+    uint64_t writes = segment_page_writes(segment, copy->part->offset + offset) + 1;
     bool is_new = *copied_writes == 0;
     uint8_t page[PAGE_BYTES];
     if (writes == *copied_writes || (!is_new && DEFECT(NO_DIRTY_PAGES)))
@@ -134,7 +147,9 @@ static enum mcomp_status copy_page(struct part_copy *copy, uint64_t offset, stru
         return MCOMP_OK;
     if (offset >= source->first)
         return add_page(copy, offset - source->first + copy->layout.first, page);
-    return add_page(copy, offset < table_end ? offset : offset - table_end + dict_slot_offset(copy->layout.slots), page); /* the table, or due times */
+    /* the table, or due times */
+    return add_page(copy, offset < table_end ? offset : offset - table_end + dict_slot_offset(copy->layout.slots),
+                    page);
 }
 
 enum mcomp_status part_copy_pass(struct part_copy *copy, uint64_t until_ns, struct copy_pass *pass)

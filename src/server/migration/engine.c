@@ -27,13 +27,16 @@
 #include "storage/segment/txn/transaction.h"
 
 #define MS UINT64_C(1000000)
-#define SEAL_NS_MIN (100 * MS)     /* Lifetime of a seal. It doubles whenever it was too short, so that a slow disk or network cannot prevent the cutover. */
+/* Lifetime of a seal. It doubles whenever it was too short, so that a slow disk or network cannot prevent the
+ * cutover. */
+#define SEAL_NS_MIN (100 * MS)
 #define SEAL_NS_MAX (3200 * MS)
-#define OPEN_NS (5 * MS)           /* Time between two seals, in which the waiting requests run. */
-#define LONG_OPEN_NS (200 * MS)    /* Replaces OPEN_NS once per SEALING_NS, for multi-node transactions: they retry after up to 100 ms. */
+#define OPEN_NS (5 * MS) /* Time between two seals, in which the waiting requests run. */
+/* Replaces OPEN_NS once per SEALING_NS, for multi-node transactions: they retry after up to 100 ms. */
+#define LONG_OPEN_NS (200 * MS)
 #define SEALING_NS (1000 * MS)
 #define LOCK_POLL_NS (MS / 5)
-#define FEW_PAGES 64u              /* A pass that copied no more than this is not worth repeating before the seal. */
+#define FEW_PAGES 64u /* A pass that copied no more than this is not worth repeating before the seal. */
 #define MAGIC_BYTES 8u
 
 /** A running migration. */
@@ -43,19 +46,21 @@ struct migration {
     const struct migration_plan *plan;
     struct region_entry target; /* the entry of "migration/I" */
     struct part_copy copy;
-    uint64_t restore_id;        /* migration_restore_id() when the migration started */
-    uint64_t seal, seal_ns;     /* token and lifetime of the current seal */
+    uint64_t restore_id;    /* migration_restore_id() when the migration started */
+    uint64_t seal, seal_ns; /* token and lifetime of the current seal */
     uint64_t sealed_at_ns;
     bool is_done;
     struct migration_cutover cutover;
-    uint8_t sealed_page[REGION_ENTRY_COPY_AT]; /* the source's header and what follows it, such as its clock, as read under the seal */
+    /* the source's header and what follows it, such as its clock, as read under the seal */
+    uint8_t sealed_page[REGION_ENTRY_COPY_AT];
 };
 
 static uint64_t random_token(void)
 {
     uint64_t token = 0;
     while (token == 0)
-        MC_ASSERT(getrandom(&token, sizeof token, 0) == (ssize_t)sizeof token); /* Such a short request cannot fail after boot. */
+        /* Such a short request cannot fail after boot. */
+        MC_ASSERT(getrandom(&token, sizeof token, 0) == (ssize_t)sizeof token);
     return token;
 }
 
@@ -73,7 +78,8 @@ static void format_target_name(const struct node *node, char name[MCOMP_REGION_N
     snprintf(name, MCOMP_REGION_NAME_BYTES, MIGRATION_TARGET_PREFIX "%" PRIu32, node->number);
 }
 
-/** Checks that the region holds no live part, which it does if only the directory's node was restored to a time before the cutover. */
+/** Checks that the region holds no live part, which it does if only the directory's node was restored to a time before
+ *  the cutover. */
 static enum mcomp_status check_leftover(struct migration_context *context, const struct region_entry *entry)
 {
     const struct region_call *call = &context->call;
@@ -86,18 +92,22 @@ static enum mcomp_status check_leftover(struct migration_context *context, const
     if (status != MCOMP_OK)
         return status;
     if (dict_parse_header(header, entry->info.bytes, &dict, &err) == MCOMP_OK)
-        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "region %s holds a structure that the region directory does not know there, as after "
-                              "restoring only some nodes: restore all nodes from one snapshot, or save and drop the region", entry->info.name);
+        return migration_fail(
+            context, MCOMP_FAILED_PRECONDITION,
+            "region %s holds a structure that the region directory does not know there, as after "
+            "restoring only some nodes: restore all nodes from one snapshot, or save and drop the region",
+            entry->info.name);
     return MCOMP_OK;
 }
 
-/** Returns true if the region is what this thread's last move has left. Its header then proves nothing: the part's users can write there until it is dropped,
- *  and a forged one must not stop the node's migrations. */
+/** Returns true if the region is what this thread's last move has left. Its header then proves nothing: the part's
+ *  users can write there until it is dropped, and a forged one must not stop the node's migrations. */
 static bool is_vacated(const struct migration_context *context, const struct region_entry *entry)
 {
     const struct vacated_region *vacated = &context->vacated;
-    return vacated->created_ns && entry->info.created_ns == vacated->created_ns && entry->info.address == vacated->address &&
-           !restore_gate_is_closed(context->node->gate) && migration_restore_id(context->node) == vacated->restore_id;
+    return vacated->created_ns && entry->info.created_ns == vacated->created_ns &&
+           entry->info.address == vacated->address && !restore_gate_is_closed(context->node->gate) &&
+           migration_restore_id(context->node) == vacated->restore_id;
 }
 
 /** Marks the region as dropped. That needs its node only if a cutover may have made it a part. */
@@ -116,7 +126,8 @@ static enum mcomp_status drop_leftover(struct migration_context *context, const 
     return update_commit(&update);
 }
 
-/** Pauses even if this node is idle: the part's clients may have followed it to a node that shares this machine's CPUs or disk. */
+/** Pauses even if this node is idle: the part's clients may have followed it to a node that shares this machine's CPUs
+ *  or disk. */
 static enum mcomp_status pause_cb(void *arg, uint64_t address UNUSED, uint64_t bytes UNUSED, struct err *err UNUSED)
 {
     (void)pacer_pause(arg);
@@ -158,7 +169,8 @@ enum mcomp_status migration_clean_up(struct migration_context *context)
         context->needs_clean_up = true;
         if (migration_is_stopping(context->shared))
             return migration_fail(context, MCOMP_CANCELLED, "the node is stopping");
-        status = leftover->state == REGION_DROPPED ? clear_leftover(context, leftover) : drop_leftover(context, leftover);
+        status =
+            leftover->state == REGION_DROPPED ? clear_leftover(context, leftover) : drop_leftover(context, leftover);
         if (status != MCOMP_OK && status != MCOMP_ABORTED)
             return status;
     }
@@ -173,15 +185,22 @@ static enum mcomp_status create_target(struct migration *migration)
     uint8_t header[DICT_HEADER_BYTES];
     uint64_t used = 0;
     struct update update;
-    *entry = (struct region_entry){.state = REGION_IN_USE, .slot = region_find_migration_slot(&context->directory), .is_protected = true,
-                                   .info = {.id = context->directory.header.next_id, .bytes = plan->bytes, .alignment = REGION_PART_ALIGNMENT, .one_node = 1,
+    *entry = (struct region_entry){.state = REGION_IN_USE,
+                                   .slot = region_find_migration_slot(&context->directory),
+                                   .is_protected = true,
+                                   .info = {.id = context->directory.header.next_id,
+                                            .bytes = plan->bytes,
+                                            .alignment = REGION_PART_ALIGNMENT,
+                                            .one_node = 1,
                                             .created_ns = clock_utc_ns()}};
     format_target_name(context->node, entry->info.name);
     context->unused_target_ns = entry->info.created_ns;
     if (region_find(&context->directory, entry->info.name))
-        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "a migration needs the name of region %s: drop that region", entry->info.name);
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION,
+                              "a migration needs the name of region %s: drop that region", entry->info.name);
     if (entry->slot == context->directory.header.slots)
-        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "the region directory is full: drop a region that is not needed");
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION,
+                              "the region directory is full: drop a region that is not needed");
     if (!region_set_address(&context->directory, entry, plan->address)) {
         enum mcomp_status status = region_ensure_placeholder(&context->call, &context->directory);
         return status == MCOMP_OK ? migration_fail(context, MCOMP_ABORTED, "the region directory has changed") : status;
@@ -218,7 +237,8 @@ static enum mcomp_status store_seal(struct migration *migration)
     return update_commit(&update);
 }
 
-/** Returns true if no thread is changing the range, which is within one stripe, and no prepared transaction reads or writes it. */
+/** Returns true if no thread is changing the range, which is within one stripe, and no prepared transaction reads or
+ *  writes it. */
 static bool is_quiet(struct segment *segment, uint64_t offset, uint64_t length)
 {
     uint64_t line;
@@ -228,13 +248,15 @@ static bool is_quiet(struct segment *segment, uint64_t offset, uint64_t length)
     return !segment_find_lock(segment, offset, length, true, &line);
 }
 
-/** Waits for the writers that saw the header before it was sealed, and for prepared transactions. Returns false if they take too long. */
+/** Waits for the writers that saw the header before it was sealed, and for prepared transactions. Returns false if they
+ *  take too long. */
 static bool drain_writers(struct migration *migration, uint64_t until_ns)
 {
     struct segment *segment = migration->context->node->segment;
     uint64_t end = migration->part->offset + migration->part->entry.info.bytes;
     for (uint64_t at = migration->part->offset, next; at < end && !DEFECT(NO_DRAIN); at = next) {
-        next = (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES < end ? (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES : end;
+        next =
+            (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES < end ? (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES : end;
         while (!is_quiet(segment, at, next - at)) {
             if (clock_mono_ns() > until_ns)
                 return false;
@@ -252,14 +274,19 @@ static void lengthen_seal(struct migration *migration)
 /* ---- the cutover ---- */
 
 /** Returns the current entry of a region that is still what and where it was, or NULL. */
-static const struct region_entry *find_unchanged(const struct region_directory *directory, const struct region_entry *before)
+static const struct region_entry *find_unchanged(const struct region_directory *directory,
+                                                 const struct region_entry *before)
 {
     const struct region_entry *now = region_find(directory, before->info.name);
-    return now && region_is_same(&now->info, &before->info) && now->info.bytes == before->info.bytes && now->is_suspect == before->is_suspect ? now : NULL;
+    return now && region_is_same(&now->info, &before->info) && now->info.bytes == before->info.bytes &&
+                   now->is_suspect == before->is_suspect
+               ? now
+               : NULL;
 }
 
 /** Gives `entry` the range of `other`. */
-static bool take_range(const struct region_directory *directory, struct region_entry *entry, const struct region_entry *other)
+static bool take_range(const struct region_directory *directory, struct region_entry *entry,
+                       const struct region_entry *other)
 {
     entry->info.bytes = other->info.bytes;
     entry->info.alignment = other->info.alignment;
@@ -282,21 +309,25 @@ static enum mcomp_status plan_cutover(struct migration *migration)
         return migration_fail(context, MCOMP_ABORTED, "it or its target was dropped or changed during its migration");
     if (!migration_keeps_rights(migration->part, plan->address, plan->bytes))
         return migration_fail(context, MCOMP_ABORTED, "the users' rights changed during its migration");
-    if (migration_check_quota(context, migration->part, migration_get_cost(migration->part, plan->bytes, plan->is_split)) != MCOMP_OK)
+    if (migration_check_quota(context, migration->part,
+                              migration_get_cost(migration->part, plan->bytes, plan->is_split)) != MCOMP_OK)
         return migration_fail(context, MCOMP_ABORTED, "a quota was used up or lowered during its migration");
     cutover->directory = &context->directory;
     cutover->source = cutover->entry[0] = *source;
     cutover->target = cutover->entry[1] = *target;
     cutover->entry_count = 2;
-    if (!take_range(&context->directory, &cutover->entry[0], target) || !take_range(&context->directory, &cutover->entry[1], source))
+    if (!take_range(&context->directory, &cutover->entry[0], target) ||
+        !take_range(&context->directory, &cutover->entry[1], source))
         return migration_fail(context, MCOMP_ABORTED, "the placeholder for regions on added nodes is missing");
-    cutover->entry[1].is_protected = true; /* The clean-up recognizes it by this flag, which it loses when it leaves an added node. */
+    /* The clean-up recognizes it by this flag, which it loses when it leaves an added node. */
+    cutover->entry[1].is_protected = true;
     memcpy(cutover->live_header, migration->sealed_page, DICT_HEADER_BYTES);
     memset(cutover->live_header + DICT_SEAL_AT, 0, DICT_SEAL_BYTES);
     memcpy(cutover->target_header, cutover->live_header, DICT_HEADER_BYTES);
     dict_set_layout(cutover->target_header, &migration->copy.layout);
     dict_init_tombstone(cutover->source_header);
-    return !plan->amend || plan->amend(cutover, plan->arg, &err) == MCOMP_OK ? MCOMP_OK : region_set_error(&context->call, &err);
+    return !plan->amend || plan->amend(cutover, plan->arg, &err) == MCOMP_OK ? MCOMP_OK
+                                                                             : region_set_error(&context->call, &err);
 }
 
 /** Tries the cutover once. Sets *again if it failed only because another entry of the directory has changed. */
@@ -308,16 +339,19 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
     uint8_t target_header[DICT_HEADER_BYTES];
     struct update update;
     /* A restore can bring back a seal that was removed, together with older bytes than were copied. */
-    if ((restore_gate_is_closed(context->node->gate) || migration_restore_id(context->node) != migration->restore_id) && !DEFECT(IGNORES_RESTORE))
+    if ((restore_gate_is_closed(context->node->gate) || migration_restore_id(context->node) != migration->restore_id) &&
+        !DEFECT(IGNORES_RESTORE))
         return migration_fail(context, MCOMP_ABORTED, "the node was restored during its migration");
     dict_init_target_header(target_header, migration->copy.token, migration->copy.chunks);
     update_begin(&update, context);
-    uint32_t seal_compare = update_compare(&update, source, migration->sealed_page, DEFECT(IGNORES_LOST_SEAL) ? MAGIC_BYTES : DICT_HEADER_BYTES);
+    uint32_t seal_compare = update_compare(&update, source, migration->sealed_page,
+                                           DEFECT(IGNORES_LOST_SEAL) ? MAGIC_BYTES : DICT_HEADER_BYTES);
     uint32_t target_compare = update_compare(&update, target, target_header, sizeof target_header);
     uint32_t directory_compare = update_directory(&update, cutover->entry, cutover->entry_count);
     update_write(&update, source, cutover->source_header, DICT_HEADER_BYTES);
     update_write(&update, target, cutover->target_header, DICT_HEADER_BYTES);
-    update_write(&update, target + DICT_HEADER_BYTES, migration->sealed_page + DICT_HEADER_BYTES, sizeof migration->sealed_page - DICT_HEADER_BYTES);
+    update_write(&update, target + DICT_HEADER_BYTES, migration->sealed_page + DICT_HEADER_BYTES,
+                 sizeof migration->sealed_page - DICT_HEADER_BYTES);
     for (size_t i = 0; i < (migration->plan->is_split ? 2u : 1u); i++)
         update_entry_copy(&update, cutover->entry, i);
     context->unused_target_ns = 0;
@@ -333,7 +367,8 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
     return status == MCOMP_ABORTED ? MCOMP_OK : status;
 }
 
-/** Copies the last pages of the sealed part and cuts over. Returns OK without setting is_done if it needs another seal. */
+/** Copies the last pages of the sealed part and cuts over. Returns OK without setting is_done if it needs another
+ *  seal. */
 static enum mcomp_status finish_sealed(struct migration *migration)
 {
     uint64_t until_ns = clock_mono_ns() + migration->seal_ns / 2;
@@ -342,7 +377,8 @@ static enum mcomp_status finish_sealed(struct migration *migration)
         return MCOMP_OK;
     enum mcomp_status status = part_copy_pass(&migration->copy, until_ns, &pass);
     if (status != MCOMP_OK || !pass.is_complete ||
-        segment_read(migration->context->node->segment, migration->part->offset, sizeof migration->sealed_page, migration->sealed_page, true) != SEGMENT_DONE)
+        segment_read(migration->context->node->segment, migration->part->offset, sizeof migration->sealed_page,
+                     migration->sealed_page, true) != SEGMENT_DONE)
         return status;
     if (le64_get(migration->sealed_page + DICT_SEAL_AT) != migration->seal && !DEFECT(IGNORES_LOST_SEAL)) {
         lengthen_seal(migration);
@@ -364,7 +400,8 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
     for (uint64_t long_open_ns = clock_mono_ns() + SEALING_NS; !migration_is_stopping(shared);) {
         migration->seal = random_token();
         migration->sealed_at_ns = clock_mono_ns();
-        migration_begin_seal(shared, migration->seal, DEFECT(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
+        migration_begin_seal(shared, migration->seal,
+                             DEFECT(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
         enum mcomp_status status = store_seal(migration);
         if (status == MCOMP_OK)
             status = finish_sealed(migration);
@@ -383,8 +420,8 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
 
 /* ---- the whole migration ---- */
 
-/** Copies all pages, and then the changed ones for as long as each pass halves their number. If paced passes no longer do, it tries full speed,
- *  so that pacing does not leave more pages for the seal. */
+/** Copies all pages, and then the changed ones for as long as each pass halves their number. If paced passes no longer
+ *  do, it tries full speed, so that pacing does not leave more pages for the seal. */
 static enum mcomp_status copy_while_open(struct migration *migration)
 {
     struct copy_pass pass = {.pages = UINT64_MAX};
@@ -407,10 +444,13 @@ static void log_cutover(const struct migration *migration, uint64_t started_ns)
     const struct migration_plan *plan = migration->plan;
     uint64_t now_ns = clock_mono_ns();
     char keys[256], size[UNITS_TEXT_BYTES];
-    snprintf(keys, sizeof keys, "region=%s from=%#" PRIx64 " to=%#" PRIx64 " bytes=%" PRIu64 " duration_ms=%" PRIu64 " sealed_ms=%" PRIu64, info->name,
-             info->address, plan->address, plan->bytes, (now_ns - started_ns) / MS, (now_ns - migration->sealed_at_ns) / MS);
-    log_line(LOG_INFO, "migration", "cutover", keys, "%s %s %s on node %" PRIu64, info->name, plan->is_split ? "was split, with a new part of" : "has moved to",
-             units_format_bytes(plan->bytes, size), plan->address / migration->context->node->size);
+    snprintf(keys, sizeof keys,
+             "region=%s from=%#" PRIx64 " to=%#" PRIx64 " bytes=%" PRIu64 " duration_ms=%" PRIu64 " sealed_ms=%" PRIu64,
+             info->name, info->address, plan->address, plan->bytes, (now_ns - started_ns) / MS,
+             (now_ns - migration->sealed_at_ns) / MS);
+    log_line(LOG_INFO, "migration", "cutover", keys, "%s %s %s on node %" PRIu64, info->name,
+             plan->is_split ? "was split, with a new part of" : "has moved to", units_format_bytes(plan->bytes, size),
+             plan->address / migration->context->node->size);
 }
 
 static enum mcomp_status copy_and_cut_over(struct migration *migration)
@@ -418,7 +458,8 @@ static enum mcomp_status copy_and_cut_over(struct migration *migration)
     const struct node *node = migration->context->node;
     const struct migration_part *part = migration->part;
     uint64_t started_ns = clock_mono_ns();
-    migration_report_start(node->migration, part->entry.info.name, (uint32_t)(migration->plan->address / node->size), migration->plan->is_split);
+    migration_report_start(node->migration, part->entry.info.name, (uint32_t)(migration->plan->address / node->size),
+                           migration->plan->is_split);
     enum mcomp_status status = copy_while_open(migration);
     if (status == MCOMP_OK)
         status = seal_and_cut_over(migration);
@@ -433,7 +474,8 @@ static enum mcomp_status copy_and_cut_over(struct migration *migration)
     return status;
 }
 
-enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part, const struct migration_plan *plan)
+enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part,
+                                const struct migration_plan *plan)
 {
     enum mcomp_status status = peers_check_support(context);
     if (status != MCOMP_OK)
@@ -441,7 +483,11 @@ enum mcomp_status migration_run(struct migration_context *context, const struct 
     struct migration *migration = malloc(sizeof *migration);
     if (!migration)
         return migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
-    *migration = (struct migration){.context = context, .part = part, .plan = plan, .restore_id = migration_restore_id(context->node), .seal_ns = SEAL_NS_MIN};
+    *migration = (struct migration){.context = context,
+                                    .part = part,
+                                    .plan = plan,
+                                    .restore_id = migration_restore_id(context->node),
+                                    .seal_ns = SEAL_NS_MIN};
     status = part_copy_open(&migration->copy, context, part, plan, random_token());
     if (status == MCOMP_OK)
         status = create_target(migration);

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "server/migration/shared.h"
 
-#define OWN_REQUESTS_MAX 16u            /* per step; any more are those of clients */
+#define OWN_REQUESTS_MAX 16u /* per step; any more are those of clients */
 #define PAUSE_NS_MAX UINT64_C(20000000)
 
 void pacer_start(struct pacer *pacer)

@@ -24,12 +24,15 @@
 struct growth {
     struct migration_context *context;
     const struct migration_part *part;
-    struct mcomp_error obstacle; /* the error that tells the user most, if any: an unavailable node, data outside regions, or no space for the placeholder */
-    bool tolerates_raw_data;     /* as in struct migration_plan */
-    uint64_t allowance;          /* bytes that the structure may gain, or UINT64_MAX if it may use its reserve (core/regions/reserve.h) */
-    bool has_met_reserve;        /* the allowance has ruled out a step */
-    uint64_t quota_bytes;        /* bytes that the quotas let the structure gain */
-    bool has_met_quota;          /* they have ruled out a step */
+    /* the error that tells the user most, if any: an unavailable node, data outside regions, or no space for the
+     * placeholder */
+    struct mcomp_error obstacle;
+    bool tolerates_raw_data; /* as in struct migration_plan */
+    /* bytes that the structure may gain, or UINT64_MAX if it may use its reserve (core/regions/reserve.h) */
+    uint64_t allowance;
+    bool has_met_reserve; /* the allowance has ruled out a step */
+    uint64_t quota_bytes; /* bytes that the quotas let the structure gain */
+    bool has_met_quota;   /* they have ruled out a step */
 };
 
 /** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
@@ -92,7 +95,8 @@ static uint32_t emptiest_node(const struct region_directory *directory, uint32_t
     return best;
 }
 
-/** Copies the part to a region of this length. A move prefers the part's own node, and a split, if there is one, the emptiest. */
+/** Copies the part to a region of this length. A move prefers the part's own node, and a split, if there is one, the
+ *  emptiest. */
 static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct split *split)
 {
     struct migration_context *context = growth->context;
@@ -102,8 +106,10 @@ static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct
         return MCOMP_RESOURCE_EXHAUSTED;
     uint32_t first = split ? emptiest_node(&context->directory, nodes, tried) : context->node->number;
     for (uint32_t node = first; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
-        struct migration_plan plan = {.tolerates_raw_data = growth->tolerates_raw_data, .is_split = split != NULL,
-                                      .amend = split ? split_amend_cutover : NULL, .arg = split};
+        struct migration_plan plan = {.tolerates_raw_data = growth->tolerates_raw_data,
+                                      .is_split = split != NULL,
+                                      .amend = split ? split_amend_cutover : NULL,
+                                      .arg = split};
         enum mcomp_status status = migration_find_target(context, growth->part, node, bytes, &plan);
         if (status == MCOMP_OK) {
             status = migration_run(context, growth->part, &plan);
@@ -123,14 +129,17 @@ static enum mcomp_status move(struct growth *growth, uint64_t bytes)
     return copy_part(growth, bytes, NULL);
 }
 
-/** Gives the part `max_bytes`, or in place at least `min_bytes`. Only a copy enlarges the slot table, so that is preferred if the table is too small. */
+/** Gives the part `max_bytes`, or in place at least `min_bytes`. Only a copy enlarges the slot table, so that is
+ *  preferred if the table is too small. */
 static enum mcomp_status extend_or_move(struct growth *growth, uint64_t min_bytes, uint64_t max_bytes)
 {
     bool prefers_copy = dict_table_is_too_small(&growth->part->dict, max_bytes);
     enum mcomp_status status = prefers_copy ? MCOMP_RESOURCE_EXHAUSTED : extend(growth, min_bytes, max_bytes);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = move(growth, max_bytes);
-    return prefers_copy && (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_FAILED_PRECONDITION) ? extend(growth, min_bytes, max_bytes) : status;
+    return prefers_copy && (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_FAILED_PRECONDITION)
+               ? extend(growth, min_bytes, max_bytes)
+               : status;
 }
 
 /** Returns the length plus a fraction of it, in whole blocks. */
@@ -139,12 +148,15 @@ static uint64_t longer_by(uint64_t bytes, uint32_t divisor)
     return (bytes + bytes / divisor + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
-/** Doubles the part. Settles for less if free memory or quota is scarce, or if doubling is impossible and a step is waiting. */
+/** Doubles the part. Settles for less if free memory or quota is scarce, or if doubling is impossible and a step is
+ *  waiting. */
 static enum mcomp_status grow(struct growth *growth, bool is_full)
 {
     uint64_t bytes = growth->part->entry.info.bytes;
     bool is_near_quota = bytes > growth->quota_bytes / 2;
-    bool is_scarce = is_near_quota || bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry, count_usable_nodes(growth)) / 2;
+    bool is_scarce = is_near_quota || bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry,
+                                                                      count_usable_nodes(growth)) /
+                                                  2;
     if (is_scarce && !is_full && !split_is_well_filled(growth->context, growth->part))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
@@ -168,20 +180,25 @@ static enum mcomp_status slide_down(struct growth *growth)
     const struct mcomp_region_info *info = &growth->part->entry.info;
     struct migration_plan plan = {0};
     enum mcomp_status status = migration_find_target(context, growth->part, context->node->number, info->bytes, &plan);
-    return status != MCOMP_OK ? status : plan.address < info->address ? migration_run(context, growth->part, &plan) : MCOMP_RESOURCE_EXHAUSTED;
+    return status != MCOMP_OK             ? status
+           : plan.address < info->address ? migration_run(context, growth->part, &plan)
+                                          : MCOMP_RESOURCE_EXHAUSTED;
 }
 
-/** Takes one step towards giving this node's parts of the dictionary a length of `bytes`. They are taken in the order of their addresses, whichever needs the
- *  space, so that the memory that they leave forms one gap. Errors: ABORTED if the step was for another part; CANCELLED if a gap may open soon. */
+/** Takes one step towards giving this node's parts of the dictionary a length of `bytes`. They are taken in the order
+ *  of their addresses, whichever needs the space, so that the memory that they leave forms one gap. Errors: ABORTED if
+ *  the step was for another part; CANCELLED if a gap may open soon. */
 static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
 {
     struct migration_context *context = growth->context;
     const struct region_directory *directory = &context->directory;
     uint64_t quota_bytes = migration_get_free_quota(context, growth->part).bytes;
     bool is_other_node_migrating = false;
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
         struct migration_part part;
-        struct growth step = {.context = context, .part = &part, .allowance = UINT64_MAX, .quota_bytes = quota_bytes}; /* `bytes` leaves spare places. */
+        /* `bytes` leaves spare places. */
+        struct growth step = {.context = context, .part = &part, .allowance = UINT64_MAX, .quota_bytes = quota_bytes};
         is_other_node_migrating |= migration_is_target(entry);
         if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
             migration_read_part(context, entry, &part) != MCOMP_OK)
@@ -196,11 +213,13 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
         if (status != MCOMP_RESOURCE_EXHAUSTED)
             return status;
     }
-    return is_other_node_migrating ? migration_fail(context, MCOMP_CANCELLED, "it waits for other parts to move") : MCOMP_RESOURCE_EXHAUSTED;
+    return is_other_node_migrating ? migration_fail(context, MCOMP_CANCELLED, "it waits for other parts to move")
+                                   : MCOMP_RESOURCE_EXHAUSTED;
 }
 
-/** Splits the part, with a new one of `bytes` or else of its own length. If the grid lacks the space to split its siblings too, as when one node was added to a
- *  full grid, all of them get longer instead. Errors: CANCELLED if nothing is worth doing yet. */
+/** Splits the part, with a new one of `bytes` or else of its own length. If the grid lacks the space to split its
+ *  siblings too, as when one node was added to a full grid, all of them get longer instead. Errors: CANCELLED if
+ *  nothing is worth doing yet. */
 static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes, bool is_full)
 {
     struct migration_context *context = growth->context;
@@ -213,7 +232,8 @@ static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes
         return status;
     bool can_split = split_plan(context, growth->part, own_bytes, &split);
     if (can_split && split.is_worthwhile) {
-        /* A full part may use the reserve for this, or the dictionary would be refused while its other parts are half empty. */
+        /* A full part may use the reserve for this, or the dictionary would be refused while its other parts are half
+         * empty. */
         growth->allowance = is_full ? UINT64_MAX : growth->allowance;
         return copy_part(growth, own_bytes, &split);
     }
@@ -225,15 +245,18 @@ static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes
     return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
 }
 
-/** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then on if that helps. */
+/** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then
+ *  on if that helps. */
 static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
 {
     const struct migration_part *part = growth->part;
     uint64_t bytes = part->entry.info.bytes, part_bytes = split_part_bytes(&growth->context->directory);
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
-    if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part) && !DEFECT(SPLIT_TRIGGERS_NEXT))
+    if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part) &&
+        !DEFECT(SPLIT_TRIGGERS_NEXT))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
-    if (!hash_range_is_set(part->dict.range) && growth->quota_bytes < part_bytes) /* The quota has no space for a second part of the usual length. */
+    /* The quota has no space for a second part of the usual length. */
+    if (!hash_range_is_set(part->dict.range) && growth->quota_bytes < part_bytes)
         status = grow(growth, is_full);
     else if (3 * bytes <= part_bytes)
         status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
@@ -245,7 +268,9 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
             return migration_fail(growth->context, MCOMP_ABORTED, "its parts have just got their ranges");
     } else if (status == MCOMP_RESOURCE_EXHAUSTED) {
         if (!split_would_spread(growth->context, part)) /* One half would be as full as before, and be split again. */
-            return is_full ? grow(growth, true) : migration_fail(growth->context, MCOMP_CANCELLED, "a split would not spread its long values");
+            return is_full
+                       ? grow(growth, true)
+                       : migration_fail(growth->context, MCOMP_CANCELLED, "a split would not spread its long values");
         status = split_or_lengthen(growth, part_bytes, is_full);
     }
     if (status != MCOMP_RESOURCE_EXHAUSTED && status != MCOMP_FAILED_PRECONDITION)
@@ -257,12 +282,16 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     return is_full && status == MCOMP_RESOURCE_EXHAUSTED ? move(growth, longer_by(bytes, 8)) : status;
 }
 
-/** The last resort for a part that may have started small: it takes any gap of zeros, as it would have if it had got its default length when it was created.
- *  Otherwise programs that mix raw addresses and structures would have less space than without migration. */
+/** The last resort for a part that may have started small: it takes any gap of zeros, as it would have if it had got
+ *  its default length when it was created. Otherwise programs that mix raw addresses and structures would have less
+ *  space than without migration. */
 static enum mcomp_status move_beside_raw_data(struct growth *growth, const struct space_demand *demand)
 {
-    uint64_t bytes = growth->part->entry.info.bytes, reach = dict_default_reach(&growth->part->dict, growth->context->node->size);
-    uint64_t new_bytes = demand->need == SPACE_REQUESTED ? demand->min_bytes : longer_by(bytes, 1) < reach ? longer_by(bytes, 1) : reach;
+    uint64_t bytes = growth->part->entry.info.bytes,
+             reach = dict_default_reach(&growth->part->dict, growth->context->node->size);
+    uint64_t new_bytes = demand->need == SPACE_REQUESTED ? demand->min_bytes
+                         : longer_by(bytes, 1) < reach   ? longer_by(bytes, 1)
+                                                         : reach;
     growth->tolerates_raw_data = true;
     return bytes < new_bytes && new_bytes <= reach ? move(growth, new_bytes) : MCOMP_RESOURCE_EXHAUSTED;
 }
@@ -270,26 +299,29 @@ static enum mcomp_status move_beside_raw_data(struct growth *growth, const struc
 /** Gives a full part what is left of its quota, up to an eighth of its length. */
 static enum mcomp_status use_up_quota(struct growth *growth)
 {
-    uint64_t bytes = growth->part->entry.info.bytes, step = longer_by(bytes, 8) - bytes, left = growth->quota_bytes / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    uint64_t bytes = growth->part->entry.info.bytes, step = longer_by(bytes, 8) - bytes,
+             left = growth->quota_bytes / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
     if (left == 0)
         return MCOMP_RESOURCE_EXHAUSTED;
     growth->has_met_quota = false; /* If this fails too, it is for lack of memory. */
     return extend_or_move(growth, bytes + DICT_BLOCK_BYTES, bytes + (step < left ? step : left));
 }
 
-/** Returns true if the demand is for a step that does not fit. After a refusal, clients request a length. That gets a new verdict, and so notices a raised
- *  quota or a drop while the verdict on the step is still cached. */
+/** Returns true if the demand is for a step that does not fit. After a refusal, clients request a length. That gets a
+ *  new verdict, and so notices a raised quota or a drop while the verdict on the step is still cached. */
 static bool is_for_full_part(const struct migration_context *context, const struct space_demand *demand)
 {
-    const struct space_demand step = {.id = demand->id, .offset = demand->offset, .length = demand->length, .need = SPACE_FULL};
-    return demand->need == SPACE_FULL || (demand->need == SPACE_REQUESTED && migration_has_refused(context->shared, &step));
+    const struct space_demand step = {
+        .id = demand->id, .offset = demand->offset, .length = demand->length, .need = SPACE_FULL};
+    return demand->need == SPACE_FULL ||
+           (demand->need == SPACE_REQUESTED && migration_has_refused(context->shared, &step));
 }
 
 static bool may_split(const struct growth *growth)
 {
     const struct dict *dict = &growth->part->dict;
-    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && split_has_dictionary_name(growth->part) && !dict->attempts &&
-           !dict->is_log && !dict->cache;
+    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL &&
+           split_has_dictionary_name(growth->part) && !dict->attempts && !dict->is_log && !dict->cache;
 }
 
 /** Returns true if a quota is why the part cannot grow, and then sets the error. */
@@ -302,7 +334,8 @@ static bool report_quota(struct growth *growth, const struct space_demand *deman
         more = migration_get_cost(growth->part, demand->min_bytes, false);
     if (growth->has_met_quota && migration_check_quota(context, growth->part, more) != MCOMP_OK)
         return true;
-    return is_full && growth->obstacle.status == MCOMP_OK && may_split(growth) && split_lacks_only_a_name(context, growth->part) &&
+    return is_full && growth->obstacle.status == MCOMP_OK && may_split(growth) &&
+           split_lacks_only_a_name(context, growth->part) &&
            migration_check_quota(context, growth->part, (struct quota_usage){.names = 1}) != MCOMP_OK;
 }
 
@@ -316,23 +349,31 @@ static enum mcomp_status report_no_space(struct growth *growth)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
     (void)units_format_bytes(info->bytes, size);
     if (may_split(growth) && split_has_long_name(&context->directory, growth->part))
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no node has space for more than its %s, and its name is too long for more parts: copy it to "
-                              "a name of up to %u characters. Nothing stored is lost", size, MCOMP_DICT_SPREAD_NAME_MAX);
+        return migration_fail(
+            context, MCOMP_RESOURCE_EXHAUSTED,
+            "no node has space for more than its %s, and its name is too long for more parts: copy it to "
+            "a name of up to %u characters. Nothing stored is lost",
+            size, MCOMP_DICT_SPREAD_NAME_MAX);
     if (context->has_other_rights)
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "
-                              "addresses in mcomp.cfg, or remove entries", size);
-    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
-                          "entries. Nothing stored is lost. 'mcomp doctor' names emptied structures, which keep their memory", size,
-                          growth->has_met_reserve ? ", except a reserve for other structures" : "",
-                          context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                              REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "
+                                                       "addresses in mcomp.cfg, or remove entries",
+                              size);
+    return migration_fail(
+        context, MCOMP_RESOURCE_EXHAUSTED,
+        "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
+        "entries. Nothing stored is lost. 'mcomp doctor' names emptied structures, which keep their memory",
+        size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
+        context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
 }
 
-/** Zeroes and frees a dropped region on a node that responds. It may be what another node's migration has left, and is zeroing slowly. Returns true if
- *  there was one. */
+/** Zeroes and frees a dropped region on a node that responds. It may be what another node's migration has left, and is
+ *  zeroing slowly. Returns true if there was one. */
 static bool free_dropped_region(struct migration_context *context)
 {
     const struct region_directory *directory = &context->directory;
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
         if (entry->state == REGION_DROPPED && peers_probe(context, entry->info.address) == MCOMP_OK &&
             region_clear_dropped(&context->call, directory, entry->info.id) == MCOMP_OK)
             return true;
@@ -344,23 +385,29 @@ static bool free_dropped_region(struct migration_context *context)
 static uint64_t find_allowance(const struct growth *growth, enum space_need need)
 {
     const struct migration_context *context = growth->context;
-    /* Without "full", a full part may take all memory, as it could before servers migrated. So may a part for which a user requests a length. Clients also
-     * request one after a refusal, though, which would let the parts of a split dictionary take the reserve bit by bit. */
-    bool may_use_reserve = need == SPACE_REQUESTED ? !hash_range_is_set(growth->part->dict.range)
-                                                   : need == SPACE_FULL && context->node->config->migration != CONFIG_MIGRATION_FULL;
-    return may_use_reserve || DEFECT(NO_RESERVE) ? UINT64_MAX : region_growth_allowance(&context->directory, &growth->part->entry, count_usable_nodes(growth));
+    /* Without "full", a full part may take all memory, as it could before servers migrated. So may a part for which a
+     * user requests a length. Clients also request one after a refusal, though, which would let the parts of a split
+     * dictionary take the reserve bit by bit. */
+    bool may_use_reserve = need == SPACE_REQUESTED
+                               ? !hash_range_is_set(growth->part->dict.range)
+                               : need == SPACE_FULL && context->node->config->migration != CONFIG_MIGRATION_FULL;
+    return may_use_reserve || DEFECT(NO_RESERVE)
+               ? UINT64_MAX
+               : region_growth_allowance(&context->directory, &growth->part->entry, count_usable_nodes(growth));
 }
 
 static enum mcomp_status meet_demand(struct growth *growth, const struct space_demand *demand)
 {
     const struct dict *dict = &growth->part->dict;
-    uint64_t bytes = growth->part->entry.info.bytes, unused_bytes = (uint64_t)(dict->blocks - dict->used) * DICT_BLOCK_BYTES;
+    uint64_t bytes = growth->part->entry.info.bytes,
+             unused_bytes = (uint64_t)(dict->blocks - dict->used) * DICT_BLOCK_BYTES;
     if (demand->need == SPACE_REQUESTED)
         return extend_or_move(growth, demand->min_bytes, demand->min_bytes);
     bool is_full = demand->need == SPACE_FULL;
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))
         return may_split(growth) ? grow_or_split(growth, is_full) : grow(growth, is_full);
-    if (is_full && dict_table_is_too_small(dict, bytes)) /* A client has extended it, and now a single slot overflows its block. */
+    /* A client has extended it, and now a single slot overflows its block. */
+    if (is_full && dict_table_is_too_small(dict, bytes))
         return move(growth, bytes);
     return migration_fail(growth->context, MCOMP_NOT_FOUND, "a longer region would not help");
 }
@@ -375,12 +422,14 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     enum mcomp_status status = migration_read_part(context, entry, &part);
     if (status != MCOMP_OK || (demand->id && part.dict.id != demand->id))
         return status;
-    if (demand->need == SPACE_REQUESTED ? part.entry.info.bytes >= demand->min_bytes : part.entry.info.bytes != demand->length)
+    if (demand->need == SPACE_REQUESTED ? part.entry.info.bytes >= demand->min_bytes
+                                        : part.entry.info.bytes != demand->length)
         return MCOMP_OK;
     struct growth growth = {.context = context, .part = &part};
     growth.allowance = find_allowance(&growth, demand->need);
     growth.quota_bytes = migration_get_free_quota(context, &part).bytes;
-    if (demand->need == SPACE_SHORT) { /* Growth ahead of need leaves half of the free quota to the user's other structures. */
+    /* Growth ahead of need leaves half of the free quota to the user's other structures. */
+    if (demand->need == SPACE_SHORT) {
         growth.quota_bytes /= 2;
         growth.has_met_reserve = growth.quota_bytes < part.entry.info.bytes;
     }
@@ -392,12 +441,15 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         status = use_up_quota(&growth);
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.obstacle.status != MCOMP_OK)
         status = move_beside_raw_data(&growth, demand);
-    if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_reserve && demand->need == SPACE_SHORT && growth.obstacle.status == MCOMP_OK)
+    if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_reserve && demand->need == SPACE_SHORT &&
+        growth.obstacle.status == MCOMP_OK)
         status = migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
     if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
         status = report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);
     context->has_grown = status == MCOMP_OK;
-    return status == MCOMP_OK ? status : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);
+    return status == MCOMP_OK
+               ? status
+               : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);
 }

@@ -7,8 +7,9 @@
 #include "server/migration/shared.h"
 
 /** Meets a demand for space, using context->directory. Returns OK if the part has changed, now or earlier.
- *  Errors: RESOURCE_EXHAUSTED or FAILED_PRECONDITION if it cannot grow, with the reason and the remedy; NOT_FOUND if it is not a part or needs no space;
- *  ABORTED if the directory has changed; CANCELLED if it is better to wait; others if a node is unavailable. */
+ *  Errors: RESOURCE_EXHAUSTED or FAILED_PRECONDITION if it cannot grow, with the reason and the remedy; NOT_FOUND if it
+ *  is not a part or needs no space; ABORTED if the directory has changed; CANCELLED if it is better to wait; others if
+ *  a node is unavailable. */
 MUST_CHECK enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand);
 
 #endif

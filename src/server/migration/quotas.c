@@ -20,18 +20,22 @@ struct quota_usage migration_get_free_quota(const struct migration_context *cont
     for (const struct config_user *user = config->user; user < config->user + config->users; user++) {
         if (!patterns_match(&user->names, part->entry.info.name))
             continue;
-        uint32_t used = quota_get_usage(user, &context->directory).names, names = used < user->max_names ? user->max_names - used : 0;
+        uint32_t used = quota_get_usage(user, &context->directory).names,
+                 names = used < user->max_names ? user->max_names - used : 0;
         left.names = names < left.names ? names : left.names;
     }
     rights_release_config(config);
     return left;
 }
 
-enum mcomp_status migration_check_quota(struct migration_context *context, const struct migration_part *part, struct quota_usage more)
+enum mcomp_status migration_check_quota(struct migration_context *context, const struct migration_part *part,
+                                        struct quota_usage more)
 {
     struct err err;
     const struct config *config = acquire_quotas(context);
-    enum mcomp_status status = config ? quota_check(config->user, config->users, &context->directory, part->entry.info.name, more, &err) : MCOMP_OK;
+    enum mcomp_status status =
+        config ? quota_check(config->user, config->users, &context->directory, part->entry.info.name, more, &err)
+               : MCOMP_OK;
     rights_release_config(config);
     return status == MCOMP_OK ? status : region_set_error(&context->call, &err);
 }

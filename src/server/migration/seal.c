@@ -6,14 +6,16 @@
 #include "server/migration/shared.h"
 #include "server/structures/dict_lookup.h"
 
-enum segment_outcome seal_remove_if_stale(const struct executor *executor, const struct structure_ref *structure, uint64_t *retry_ns)
+enum segment_outcome seal_remove_if_stale(const struct executor *executor, const struct structure_ref *structure,
+                                          uint64_t *retry_ns)
 {
     static const uint8_t unsealed[DICT_SEAL_BYTES];
     const struct node *node = executor->node;
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct err err;
-    enum segment_outcome outcome = segment_read(node->segment, structure->offset, sizeof header, header, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_read(node->segment, structure->offset, sizeof header, header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (dict_lookup_parse_header(structure, header, &dict, &err) != MCOMP_OK) { /* The next attempt reports this. */
@@ -28,8 +30,9 @@ enum segment_outcome seal_remove_if_stale(const struct executor *executor, const
         return SEGMENT_DONE;
     }
     uint64_t address = node->base + structure->offset;
-    const struct txn_item list[] = {{.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_COMPARE},
-                                    {.address = address + DICT_SEAL_AT, .length = sizeof unsealed, .data = unsealed, .kind = TXN_ITEM_WRITE}};
+    const struct txn_item list[] = {
+        {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_COMPARE},
+        {.address = address + DICT_SEAL_AT, .length = sizeof unsealed, .data = unsealed, .kind = TXN_ITEM_WRITE}};
     struct segment_items items = {.items = list, .count = 2, .base = node->base};
     struct lane_view view;
     outcome = segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);

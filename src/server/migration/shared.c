@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "server/request/waiting.h"
 
-#define DEMANDS_MAX 128u                      /* If all records are busy, waiting requests repeat their demands later. */
+#define DEMANDS_MAX 128u /* If all records are busy, waiting requests repeat their demands later. */
 #define VERDICT_VALID_NS UINT64_C(1000000000)
 #define RETRY_PAUSE_NS UINT64_C(250000000)
 
@@ -20,7 +20,7 @@ struct demand_record {
     enum record_state state;
     struct space_demand demand;
     enum space_verdict verdict;
-    uint64_t due_ns;                  /* QUEUED: the thread takes it no earlier. The oldest goes first */
+    uint64_t due_ns; /* QUEUED: the thread takes it no earlier. The oldest goes first */
     uint64_t taken_ns, answered_ns;
     char problem[MIGRATION_PROBLEM_BYTES];
 };
@@ -31,7 +31,7 @@ struct migration_shared {
     pthread_cond_t changed;
     bool is_stopping;
     struct demand_record *taken;
-    uint64_t restored_ns; /* verdicts on demands that were taken before this time are void */
+    uint64_t restored_ns;                     /* verdicts on demands that were taken before this time are void */
     uint64_t seal, sealed_ns, seal_expiry_ns; /* `seal` is 0 if there is none */
     struct migration_status status;
     struct demand_record record[DEMANDS_MAX];
@@ -62,8 +62,8 @@ void migration_shared_close(struct migration_shared *shared)
 
 static bool is_same_demand(const struct space_demand *a, const struct space_demand *b)
 {
-    return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need && a->min_bytes == b->min_bytes &&
-           a->ignores_quotas == b->ignores_quotas;
+    return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need &&
+           a->min_bytes == b->min_bytes && a->ignores_quotas == b->ignores_quotas;
 }
 
 /** Returns the demand's record. If it has none, returns a free one, which may have held the oldest verdict, or NULL. */
@@ -73,7 +73,8 @@ static struct demand_record *find_record_locked(struct migration_shared *shared,
     for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
         if (record->state != RECORD_FREE && is_same_demand(&record->demand, demand))
             return record;
-        if ((record->state == RECORD_FREE || record->state == RECORD_ANSWERED) && (!spare || record->answered_ns < spare->answered_ns))
+        if ((record->state == RECORD_FREE || record->state == RECORD_ANSWERED) &&
+            (!spare || record->answered_ns < spare->answered_ns))
             spare = record;
     }
     if (spare)
@@ -87,8 +88,8 @@ static bool has_verdict_locked(const struct migration_shared *shared, const stru
 }
 
 /** Accepts a verdict that the thread started on after `taken_since_ns` and gave after `answered_since_ns`. */
-static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t taken_since_ns,
-                                       uint64_t answered_since_ns, struct err *err)
+static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand,
+                                       uint64_t taken_since_ns, uint64_t answered_since_ns, struct err *err)
 {
     if (!shared || shared->node->config->migration == CONFIG_MIGRATION_OFF) {
         if (err)
@@ -99,12 +100,14 @@ static enum space_verdict demand_space(struct migration_shared *shared, const st
     pthread_mutex_lock(&shared->lock);
     struct demand_record *record = find_record_locked(shared, demand);
     bool is_answered = record && record->state == RECORD_ANSWERED;
-    if (record && has_verdict_locked(shared, record) && record->taken_ns >= taken_since_ns && record->answered_ns >= answered_since_ns)
+    if (record && has_verdict_locked(shared, record) && record->taken_ns >= taken_since_ns &&
+        record->answered_ns >= answered_since_ns)
         verdict = record->verdict;
     if (verdict == SPACE_REFUSED && err)
         (void)err_set(err, MCOMP_FAILED_PRECONDITION, "%s", record->problem);
     if (verdict == SPACE_PENDING && record && (is_answered || record->state == RECORD_FREE)) {
-        record->due_ns = is_answered && record->verdict == SPACE_PENDING ? record->answered_ns + RETRY_PAUSE_NS : clock_mono_ns();
+        record->due_ns =
+            is_answered && record->verdict == SPACE_PENDING ? record->answered_ns + RETRY_PAUSE_NS : clock_mono_ns();
         record->state = RECORD_QUEUED;
         pthread_cond_signal(&shared->changed);
     }
@@ -112,12 +115,14 @@ static enum space_verdict demand_space(struct migration_shared *shared, const st
     return verdict;
 }
 
-enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t since_ns, struct err *err)
+enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand,
+                                          uint64_t since_ns, struct err *err)
 {
     return demand_space(shared, demand, since_ns, 0, err);
 }
 
-enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand, uint64_t received_ns)
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand,
+                                                 uint64_t received_ns)
 {
     uint64_t since_ns = received_ns ? received_ns : clock_mono_ns();
     return demand_space(shared, demand, 0, since_ns > VERDICT_VALID_NS ? since_ns - VERDICT_VALID_NS : 0, NULL);
@@ -129,9 +134,10 @@ bool migration_has_grown(struct migration_shared *shared, const struct space_dem
     if (!shared)
         return false;
     pthread_mutex_lock(&shared->lock);
-    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_grown; record++)
-        has_grown = has_verdict_locked(shared, record) && is_same_demand(&record->demand, demand) && record->verdict == SPACE_CHANGED &&
-                    clock_mono_ns() - record->answered_ns < VERDICT_VALID_NS;
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_grown;
+         record++)
+        has_grown = has_verdict_locked(shared, record) && is_same_demand(&record->demand, demand) &&
+                    record->verdict == SPACE_CHANGED && clock_mono_ns() - record->answered_ns < VERDICT_VALID_NS;
     pthread_mutex_unlock(&shared->lock);
     return has_grown;
 }
@@ -140,7 +146,8 @@ bool migration_has_refused(struct migration_shared *shared, const struct space_d
 {
     bool has_refused = false;
     pthread_mutex_lock(&shared->lock);
-    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_refused; record++)
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_refused;
+         record++)
         has_refused = is_same_demand(&record->demand, demand) && record->verdict == SPACE_REFUSED;
     pthread_mutex_unlock(&shared->lock);
     return has_refused;
@@ -162,10 +169,12 @@ static struct demand_record *choose_record_locked(struct migration_shared *share
     for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
         if (record->state != RECORD_QUEUED)
             continue;
-        bool has_waiters = record->demand.need != SPACE_SHORT, best_has_waiters = best && best->demand.need != SPACE_SHORT;
+        bool has_waiters = record->demand.need != SPACE_SHORT,
+             best_has_waiters = best && best->demand.need != SPACE_SHORT;
         if (record->due_ns > now_ns)
             *wake_ns = record->due_ns < *wake_ns ? record->due_ns : *wake_ns;
-        else if (!best || has_waiters > best_has_waiters || (has_waiters == best_has_waiters && record->due_ns < best->due_ns))
+        else if (!best || has_waiters > best_has_waiters ||
+                 (has_waiters == best_has_waiters && record->due_ns < best->due_ns))
             best = record;
     }
     return best;
@@ -192,7 +201,8 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
     return record != NULL;
 }
 
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool sets_status)
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason,
+                             bool sets_status)
 {
     char *current = shared->status.problem;
     pthread_mutex_lock(&shared->lock);
@@ -326,7 +336,8 @@ void migration_report_end(struct migration_shared *shared, bool completed)
     pthread_mutex_unlock(&shared->lock);
 }
 
-Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config, struct migration_status *status)
+Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config,
+                                                 struct migration_status *status)
 {
     *status = (struct migration_status){.message = MCOMP__V1__MIGRATION_STATUS__INIT};
     if (shared) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The state that the migration thread shares with the threads that execute requests: demands for space, the current seal, and progress. Thread-safe. */
+/** The state that the migration thread shares with the threads that execute requests: demands for space, the current
+ *  seal, and progress. Thread-safe. */
 #ifndef SERVER_MIGRATION_SHARED_H
 #define SERVER_MIGRATION_SHARED_H
 
@@ -28,8 +29,8 @@ enum space_need {
 struct space_demand {
     uint64_t id, offset, length; /* the part, as the client knows it */
     enum space_need need;
-    uint64_t min_bytes;          /* SPACE_REQUESTED: the length */
-    bool ignores_quotas;         /* SPACE_REQUESTED: the client is an administrator */
+    uint64_t min_bytes;  /* SPACE_REQUESTED: the length */
+    bool ignores_quotas; /* SPACE_REQUESTED: the client is an administrator */
 };
 
 enum space_verdict {
@@ -38,14 +39,17 @@ enum space_verdict {
     SPACE_REFUSED
 };
 
-/** Returns the thread's verdict on a demand, if it started on it after `since_ns`. Otherwise queues the demand and returns PENDING; waiters of the kind
- *  WAIT_MIGRATION are woken once there is a verdict. With REFUSED, *err has the reason unless it is NULL. Always refuses if `shared` is NULL or migration
- *  is off. */
-enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t since_ns, struct err *err);
+/** Returns the thread's verdict on a demand, if it started on it after `since_ns`. Otherwise queues the demand and
+ *  returns PENDING; waiters of the kind WAIT_MIGRATION are woken once there is a verdict. With REFUSED, *err has the
+ *  reason unless it is NULL. Always refuses if `shared` is NULL or migration is off. */
+enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand,
+                                          uint64_t since_ns, struct err *err);
 
-/** Like migration_demand_space(), but accepts a verdict from up to a second before the request arrived, so that a full part does not keep the thread busy.
- *  A request that is slow to retry thus still finds the verdict that it waited for. A `received_ns` of 0 means now. */
-enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand, uint64_t received_ns);
+/** Like migration_demand_space(), but accepts a verdict from up to a second before the request arrived, so that a full
+ *  part does not keep the thread busy. A request that is slow to retry thus still finds the verdict that it waited for.
+ *  A `received_ns` of 0 means now. */
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand,
+                                                 uint64_t received_ns);
 
 /** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);
@@ -53,16 +57,19 @@ bool migration_has_grown(struct migration_shared *shared, const struct space_dem
 /** Returns true if the last verdict on this demand, however old, was REFUSED. Queues nothing. */
 bool migration_has_refused(struct migration_shared *shared, const struct space_demand *demand);
 
-/** Voids all verdicts, including one that the thread is working on. A restore can bring a part back to the address and length that a verdict
- *  refers to. Accepts NULL. */
+/** Voids all verdicts, including one that the thread is working on. A restore can bring a part back to the address and
+ *  length that a verdict refers to. Accepts NULL. */
 void migration_forget_verdicts(struct migration_shared *shared);
 
-/** Waits until `until_ns` for a demand, and takes the most urgent. Returns false if there is none, or if the thread must stop. */
+/** Waits until `until_ns` for a demand, and takes the most urgent. Returns false if there is none, or if the thread
+ *  must stop. */
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand);
 
-/** Answers the demand that was taken last. With PENDING, it is taken again after a pause if clients repeat it. `reason` is for clients, and with
- *  `sets_status` also becomes the problem in the status, which an empty one clears. Returns true if it is a new problem. */
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool sets_status);
+/** Answers the demand that was taken last. With PENDING, it is taken again after a pause if clients repeat it. `reason`
+ *  is for clients, and with `sets_status` also becomes the problem in the status, which an empty one clears. Returns
+ *  true if it is a new problem. */
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason,
+                             bool sets_status);
 
 /** Removes the problem from the status. */
 void migration_clear_problem(struct migration_shared *shared);
@@ -86,8 +93,8 @@ bool migration_is_stopping(struct migration_shared *shared);
 /** Blocks for this long, or until the thread must stop. */
 void migration_pause(struct migration_shared *shared, uint64_t duration_ns);
 
-/** Like migration_pause(), but returns early if the thread is working for a step that does not fit, or another demand is queued. Returns true if it paused
- *  at all. */
+/** Like migration_pause(), but returns early if the thread is working for a step that does not fit, or another demand
+ *  is queued. Returns true if it paused at all. */
 bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t duration_ns);
 
 /* ---- status ---- */
@@ -103,7 +110,8 @@ struct migration_status {
 };
 
 /** Fills in *status and returns its message. If `shared` is NULL, the message has only the mode. */
-Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config, struct migration_status *status);
+Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config,
+                                                 struct migration_status *status);
 
 static inline Mcomp__V1__MigrationMode migration_mode_to_wire(enum config_migration mode)
 {

@@ -24,16 +24,18 @@ enum mcomp_status migration_load_directory(struct migration_context *context)
     return MCOMP_OK;
 }
 
-enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry, struct migration_part *part)
+enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry,
+                                      struct migration_part *part)
 {
     const struct node *node = context->node;
     const struct mcomp_region_info *info = &entry->info;
     uint8_t header[DICT_HEADER_BYTES];
     struct err err;
     *part = (struct migration_part){.entry = *entry, .offset = info->address - node->base};
-    if (entry->state != REGION_IN_USE || !region_is_structure_name(info->name) || info->type[0] || part->offset >= node->size ||
-        info->bytes > node->size - part->offset || info->bytes < sizeof header)
-        return migration_fail(context, MCOMP_NOT_FOUND, "region %s is no dictionary, queue or log on node %" PRIu32, info->name, node->number);
+    if (entry->state != REGION_IN_USE || !region_is_structure_name(info->name) || info->type[0] ||
+        part->offset >= node->size || info->bytes > node->size - part->offset || info->bytes < sizeof header)
+        return migration_fail(context, MCOMP_NOT_FOUND, "region %s is no dictionary, queue or log on node %" PRIu32,
+                              info->name, node->number);
     if (entry->is_suspect)
         return migration_fail(context, MCOMP_FAILED_PRECONDITION, REGION_SUSPECT_FORMAT, info->name, info->name);
     if (segment_read(node->segment, part->offset, sizeof header, header, true) != SEGMENT_DONE)
@@ -45,7 +47,8 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
 
 /* ---- data outside regions ---- */
 
-/** Returns the offset of the first nonzero byte in a range of one stripe, or `to`. A byte that a transaction has locked counts as nonzero. */
+/** Returns the offset of the first nonzero byte in a range of one stripe, or `to`. A byte that a transaction has locked
+ *  counts as nonzero. */
 static uint64_t find_used_in_stripe(struct segment *segment, uint64_t from, uint64_t to)
 {
     uint8_t page[PAGE_BYTES];
@@ -62,7 +65,8 @@ static uint64_t find_used_in_stripe(struct segment *segment, uint64_t from, uint
     return to;
 }
 
-/** Like region_find_used(), on this node. Reads only the stripes that were written since they were last found to be zero. */
+/** Like region_find_used(), on this node. Reads only the stripes that were written since they were last found to be
+ *  zero. */
 static uint64_t find_used_locally(struct migration_context *context, uint64_t from, uint64_t to)
 {
     const struct node *node = context->node;
@@ -107,11 +111,15 @@ static enum mcomp_status report_raw_data(struct migration_context *context, uint
     if (status != MCOMP_OK || used != address)
         return status != MCOMP_OK ? status : migration_fail(context, MCOMP_ABORTED, "the region directory has changed");
     context->has_raw_data = true;
-    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has data outside regions, at %#" PRIx64 ", and the zeros around it may be in "
-                          "use too: 'mcomp doctor' says how to name or erase it", node, address);
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                          "node %" PRIu32 " has data outside regions, at %#" PRIx64
+                          ", and the zeros around it may be in "
+                          "use too: 'mcomp doctor' says how to name or erase it",
+                          node, address);
 }
 
-/** Checks that all bytes of a node outside regions are zero. Others show a program that uses raw addresses, and that may own zeros too. */
+/** Checks that all bytes of a node outside regions are zero. Others show a program that uses raw addresses, and that
+ *  may own zeros too. */
 static enum mcomp_status check_no_raw_data(struct migration_context *context, uint32_t node)
 {
     const struct region_directory *directory = &context->directory;
@@ -143,17 +151,20 @@ static uint64_t align_up(uint64_t address)
     return (address + REGION_PART_ALIGNMENT - 1) / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT;
 }
 
-/** Returns up to where memory must be free for a region that ends at `end`. With rights by name, users share no page. */
+/** Returns up to where memory must be free for a region that ends at `end`. With rights by name, users share no
+ *  page. */
 static uint64_t claimed_end(uint64_t end)
 {
     return rights_use_patterns() ? quota_round_up(end) : end;
 }
 
 /** Like rights_find_difference(), for the part's range. */
-static bool find_other_rights(const struct migration_part *part, uint64_t from, uint64_t to, struct config_range *difference)
+static bool find_other_rights(const struct migration_part *part, uint64_t from, uint64_t to,
+                              struct config_range *difference)
 {
     const struct config_range source = {part->entry.info.address, part->entry.info.address + part->entry.info.bytes};
-    return !DEFECT(IGNORES_RIGHTS) && rights_find_difference(part->entry.info.name, source, (struct config_range){from, to}, difference);
+    return !DEFECT(IGNORES_RIGHTS) &&
+           rights_find_difference(part->entry.info.name, source, (struct config_range){from, to}, difference);
 }
 
 bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes)
@@ -162,8 +173,8 @@ bool migration_keeps_rights(const struct migration_part *part, uint64_t address,
     return !find_other_rights(part, address, address + bytes, &difference);
 }
 
-/** Returns true if the part may move to this node as far as its siblings are concerned. Parts without hash ranges share one id, so a client's outdated
- *  address must never lead to a sibling. */
+/** Returns true if the part may move to this node as far as its siblings are concerned. Parts without hash ranges share
+ *  one id, so a client's outdated address must never lead to a sibling. */
 static bool siblings_allow(const struct migration_context *context, const struct migration_part *part, uint32_t node)
 {
     char base_name[MCOMP_REGION_NAME_BYTES], other_base[MCOMP_REGION_NAME_BYTES];
@@ -175,16 +186,20 @@ static bool siblings_allow(const struct migration_context *context, const struct
             return true;
         memcpy(base_name, part->entry.info.name, sizeof base_name);
     }
-    for (const struct region_entry *other = directory->entries; other < directory->entries + directory->count; other++) {
+    for (const struct region_entry *other = directory->entries; other < directory->entries + directory->count;
+         other++) {
         const char *name = region_part_number(&other->info, other_base) ? other_base : other->info.name;
-        if (other->info.id != part->entry.info.id && other->info.address / directory->segment_bytes == node && strcmp(name, base_name) == 0)
+        if (other->info.id != part->entry.info.id && other->info.address / directory->segment_bytes == node &&
+            strcmp(name, base_name) == 0)
             return false;
     }
     return node == context->node->number;
 }
 
-/** Leaves *address unchanged if `bytes` zeros start there. Otherwise advances it to the next place before `end` at which they may. */
-static enum mcomp_status skip_raw_data(struct migration_context *context, uint64_t *address, uint64_t bytes, uint64_t end)
+/** Leaves *address unchanged if `bytes` zeros start there. Otherwise advances it to the next place before `end` at
+ *  which they may. */
+static enum mcomp_status skip_raw_data(struct migration_context *context, uint64_t *address, uint64_t bytes,
+                                       uint64_t end)
 {
     uint64_t used, unused = end;
     enum mcomp_status status = migration_find_used(context, *address, *address + bytes, &used);
@@ -195,18 +210,22 @@ static enum mcomp_status skip_raw_data(struct migration_context *context, uint64
     return status;
 }
 
-enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part, uint32_t node, uint64_t bytes,
-                                        struct migration_plan *plan)
+enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part,
+                                        uint32_t node, uint64_t bytes, struct migration_plan *plan)
 {
     const struct region_span area = migration_node_area(&context->directory, node);
     const struct mcomp_region_info *info = &part->entry.info;
     char size[UNITS_TEXT_BYTES];
-    if (info->in_place || info->address % PAGE_BYTES || part->dict.first % PAGE_BYTES || part->dict.slots % (PAGE_BYTES / DICT_WORD_BYTES))
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "region %s was placed by hand, and stays where it is", info->name);
+    if (info->in_place || info->address % PAGE_BYTES || part->dict.first % PAGE_BYTES ||
+        part->dict.slots % (PAGE_BYTES / DICT_WORD_BYTES))
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "region %s was placed by hand, and stays where it is",
+                              info->name);
     if (!siblings_allow(context, part, node))
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the parts of a dictionary change nodes only with migration = \"full\"");
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                              "the parts of a dictionary change nodes only with migration = \"full\"");
     for (uint64_t address = align_up(area.from); address < area.to && bytes <= area.to - address;) {
-        const struct region_entry *other = region_find_overlap(&context->directory, address, claimed_end(address + bytes), NULL);
+        const struct region_entry *other =
+            region_find_overlap(&context->directory, address, claimed_end(address + bytes), NULL);
         struct config_range difference;
         if (other) {
             address = align_up(other->info.address + other->info.bytes);
@@ -224,16 +243,19 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
                 return status;
         }
     }
-    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no gap of %s", node, units_format_bytes(bytes, size));
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no gap of %s", node,
+                          units_format_bytes(bytes, size));
 }
 
 /* ---- extending in place ---- */
 
 /** Returns the greatest length up to `max_bytes` that the part can have where it is. */
-static uint64_t longest_extension(struct migration_context *context, const struct migration_part *part, uint64_t max_bytes)
+static uint64_t longest_extension(struct migration_context *context, const struct migration_part *part,
+                                  uint64_t max_bytes)
 {
     const struct mcomp_region_info *info = &part->entry.info;
-    uint64_t end = info->address + info->bytes, limit = migration_node_area(&context->directory, context->node->number).to;
+    uint64_t end = info->address + info->bytes,
+             limit = migration_node_area(&context->directory, context->node->number).to;
     struct config_range difference;
     if (limit <= end)
         return info->bytes;
@@ -247,17 +269,20 @@ static uint64_t longest_extension(struct migration_context *context, const struc
     return limit > end ? limit - info->address : info->bytes;
 }
 
-enum mcomp_status migration_extend(struct migration_context *context, const struct migration_part *part, uint64_t min_bytes, uint64_t max_bytes)
+enum mcomp_status migration_extend(struct migration_context *context, const struct migration_part *part,
+                                   uint64_t min_bytes, uint64_t max_bytes)
 {
     const struct node *node = context->node;
     struct region_entry entry = part->entry;
     struct update update;
     entry.info.bytes = longest_extension(context, part, max_bytes);
     if (entry.info.bytes < min_bytes || entry.info.bytes == part->entry.info.bytes)
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the bytes after region %s are in use", entry.info.name);
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the bytes after region %s are in use",
+                              entry.info.name);
     if (migration_check_quota(context, part, migration_get_cost(part, entry.info.bytes, false)) != MCOMP_OK)
         return migration_fail(context, MCOMP_ABORTED, "a quota has just been lowered");
-    restore_gate_renew_region_epoch(node->gate); /* before the check for zeros, so that no client of a dropped region writes there afterwards */
+    /* before the check for zeros, so that no client of a dropped region writes there afterwards */
+    restore_gate_renew_region_epoch(node->gate);
     enum mcomp_status status = check_no_raw_data(context, node->number);
     if (status != MCOMP_OK)
         return status;
@@ -266,6 +291,7 @@ enum mcomp_status migration_extend(struct migration_context *context, const stru
     if (part->dict.first >= REGION_ENTRY_COPY_AT + REGION_ENTRY_BYTES)
         update_entry_copy(&update, &entry, 0);
     status = update_commit(&update);
-    restore_gate_renew_region_epoch(node->gate); /* A client that is opening the part looks its length up again, and so do the clients of a log. */
+    /* A client that is opening the part looks its length up again, and so do the clients of a log. */
+    restore_gate_renew_region_epoch(node->gate);
     return status;
 }

@@ -15,11 +15,11 @@
 #include "server/recovery/survey.h"
 
 #define SECOND_NS UINT64_C(1000000000)
-#define TICK_NS SECOND_NS            /* After this long without a demand, the thread does its periodic work and disconnects. */
+#define TICK_NS SECOND_NS /* After this long without a demand, the thread does its periodic work and disconnects. */
 #define STOP_GRACE_NS SECOND_NS
 #define CLEAN_UP_RETRY_NS (5 * SECOND_NS)
 #define REQUEST_TIMEOUT_MS 5000u
-#define BALANCE_NS (10 * SECOND_NS)  /* Time between two checks that find nothing to send to added nodes. */
+#define BALANCE_NS (10 * SECOND_NS)     /* Time between two checks that find nothing to send to added nodes. */
 #define BUSY_PAUSE_NS (SECOND_NS / 500) /* Pause between two slices of background work. */
 
 struct migration_thread {
@@ -27,15 +27,16 @@ struct migration_thread {
     bool is_joined;
     struct migration_context context;
     struct mcomp_error error;
-    bool has_seen_memory;  /* the segment was checked for structures since the start or the last restore */
-    uint64_t restore_id;   /* migration_restore_id() at that check */
-    uint64_t clean_up_ns;  /* no clean-up is retried before this time */
+    bool has_seen_memory; /* the segment was checked for structures since the start or the last restore */
+    uint64_t restore_id;  /* migration_restore_id() at that check */
+    uint64_t clean_up_ns; /* no clean-up is retried before this time */
     struct compactor compactor;
     uint64_t balance_ns;     /* time of the next check of the balance */
     uint32_t balanced_nodes; /* node count at the last check of the balance */
     uint32_t aborted_sends;  /* consecutive balance_send() calls that returned ABORTED */
-    bool awaits_node;        /* the last check found a node unavailable. The thread stays connected, so that a slow handshake can finish */
-    bool has_problem;        /* the status reports a problem */
+    /* the last check found a node unavailable. The thread stays connected, so that a slow handshake can finish */
+    bool awaits_node;
+    bool has_problem;                   /* the status reports a problem */
     struct space_demand problem_demand; /* the demand that met that problem */
 };
 
@@ -55,17 +56,19 @@ static enum mcomp_status begin_work(struct migration_context *context)
     enum mcomp_status status = MCOMP_OK;
     if (node_count != context->node_count)
         disconnect(context);
-    /* A TLS handshake that times out starts over, so on a busy machine short attempts might all fail, while steps wait for space. */
+    /* A TLS handshake that times out starts over, so on a busy machine short attempts might all fail, while steps wait
+     * for space. */
     if (!context->call.grid)
-        status = survey_connect_with_timeout(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number, context->is_second, context->listen_at,
-                                             context->call.error);
+        status = survey_connect_with_timeout(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number,
+                                             context->is_second, context->listen_at, context->call.error);
     context->node_count = node_count;
     return status == MCOMP_OK ? migration_clean_up(context) : status;
 }
 
 /* ---- work ---- */
 
-/** Returns true if a part, or the tombstone of one, starts anywhere on this node. Only such a node can have been the source of a migration. */
+/** Returns true if a part, or the tombstone of one, starts anywhere on this node. Only such a node can have been the
+ *  source of a migration. */
 static bool has_structures(const struct node *node)
 {
     for (uint64_t offset = 0; offset + DICT_BLOCK_BYTES <= node->size; offset += DICT_BLOCK_BYTES) {
@@ -74,14 +77,15 @@ static bool has_structures(const struct node *node)
         struct err err;
         if (segment_page_writes(node->segment, offset) == 0)
             continue;
-        if (segment_read(node->segment, offset, sizeof header, header, true) != SEGMENT_DONE || dict_is_tombstone(header) ||
-            dict_parse_header(header, node->size - offset, &dict, &err) == MCOMP_OK)
+        if (segment_read(node->segment, offset, sizeof header, header, true) != SEGMENT_DONE ||
+            dict_is_tombstone(header) || dict_parse_header(header, node->size - offset, &dict, &err) == MCOMP_OK)
             return true;
     }
     return false;
 }
 
-/** After a start or a restore, forgets what was known about the segment. The directory may then have the region of an unfinished migration. */
+/** After a start or a restore, forgets what was known about the segment. The directory may then have the region of an
+ *  unfinished migration. */
 static void notice_new_memory(struct migration_thread *thread)
 {
     const struct node *node = thread->context.node;
@@ -106,14 +110,17 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
             status = policy_meet_demand(context, demand);
     }
     context->ignores_quotas = false;
-    bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_CANCELLED;
-    bool is_problem = status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
+    bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
+                        status == MCOMP_CANCELLED;
+    bool is_problem =
+        status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
     if (is_problem || context->has_grown) {
         thread->has_problem = is_problem;
         thread->problem_demand = *demand;
     }
-    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem || context->has_grown))
+    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text,
+                                is_problem || context->has_grown))
         log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
     else if (is_transient)
         log_line(LOG_DEBUG, "migration", "grow", "", "%s", thread->error.text);
@@ -132,7 +139,8 @@ static void clear_outdated_problem(struct migration_thread *thread)
         segment_read(node->segment, demand->offset, sizeof header, header, true) != SEGMENT_DONE)
         return;
     if (memcmp(header, zeros, sizeof header) == 0 || dict_is_tombstone(header) ||
-        (demand->id && dict_parse_header(header, node->size - demand->offset, &dict, &err) == MCOMP_OK && dict.id != demand->id)) {
+        (demand->id && dict_parse_header(header, node->size - demand->offset, &dict, &err) == MCOMP_OK &&
+         dict.id != demand->id)) {
         migration_clear_problem(thread->context.shared);
         thread->has_problem = false;
     }
@@ -141,8 +149,8 @@ static void clear_outdated_problem(struct migration_thread *thread)
 static void clean_up_if_needed(struct migration_thread *thread)
 {
     struct migration_context *context = &thread->context;
-    if (!context->needs_clean_up || clock_mono_ns() < thread->clean_up_ns || restore_gate_is_closed(context->node->gate) ||
-        migration_is_stopping(context->shared))
+    if (!context->needs_clean_up || clock_mono_ns() < thread->clean_up_ns ||
+        restore_gate_is_closed(context->node->gate) || migration_is_stopping(context->shared))
         return;
     if (begin_work(context) != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
@@ -158,7 +166,8 @@ static bool compact_if_needed(struct migration_thread *thread)
         return false;
     if (compact_needs_check(context->node, &thread->compactor)) {
         uint64_t region_epoch = segment_region_epoch(context->node->segment);
-        if (migration_is_stopping(context->shared) || begin_work(context) != MCOMP_OK || !compact_check_entry(context, &thread->compactor, region_epoch))
+        if (migration_is_stopping(context->shared) || begin_work(context) != MCOMP_OK ||
+            !compact_check_entry(context, &thread->compactor, region_epoch))
             return false;
     }
     return compact_slice(context, &thread->compactor);
@@ -170,8 +179,9 @@ static bool balance_if_due(struct migration_thread *thread)
     struct migration_context *context = &thread->context;
     const struct config *config = context->node->config;
     uint32_t nodes = config_node_count(config);
-    if (config->migration != CONFIG_MIGRATION_FULL || nodes == config->nodes || restore_gate_is_closed(context->node->gate) ||
-        migration_is_stopping(context->shared) || (nodes == thread->balanced_nodes && clock_mono_ns() < thread->balance_ns))
+    if (config->migration != CONFIG_MIGRATION_FULL || nodes == config->nodes ||
+        restore_gate_is_closed(context->node->gate) || migration_is_stopping(context->shared) ||
+        (nodes == thread->balanced_nodes && clock_mono_ns() < thread->balance_ns))
         return false;
     enum mcomp_status status = begin_work(context);
     if (status == MCOMP_OK)
@@ -196,7 +206,8 @@ static void *migration_main(void *arg)
     for (bool is_busy = false; !migration_is_stopping(context->shared);) {
         struct space_demand demand;
         bool was_busy = is_busy;
-        bool has_demand = migration_take_demand(context->shared, clock_mono_ns() + (is_busy ? BUSY_PAUSE_NS : TICK_NS), &demand);
+        bool has_demand =
+            migration_take_demand(context->shared, clock_mono_ns() + (is_busy ? BUSY_PAUSE_NS : TICK_NS), &demand);
         notice_new_memory(thread);
         if (has_demand)
             serve_demand(thread, &demand);
@@ -219,8 +230,10 @@ static void free_thread(struct migration_thread *thread)
     free(thread);
 }
 
-enum mcomp_status migration_thread_start(struct migration_thread **started, const struct node *node, struct workers *workers, bool is_second,
-                                         const struct config_endpoint *listen_at, struct request_counter counter, struct err *err)
+enum mcomp_status migration_thread_start(struct migration_thread **started, const struct node *node,
+                                         struct workers *workers, bool is_second,
+                                         const struct config_endpoint *listen_at, struct request_counter counter,
+                                         struct err *err)
 {
     if (node->config->migration == CONFIG_MIGRATION_OFF)
         return MCOMP_OK;
@@ -230,8 +243,13 @@ enum mcomp_status migration_thread_start(struct migration_thread **started, cons
         free(thread);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the migration thread");
     }
-    thread->context = (struct migration_context){.node = node, .shared = node->migration, .workers = workers, .is_second = is_second, .listen_at = listen_at,
-                                                 .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error}, .zero_writes = zero_writes,
+    thread->context = (struct migration_context){.node = node,
+                                                 .shared = node->migration,
+                                                 .workers = workers,
+                                                 .is_second = is_second,
+                                                 .listen_at = listen_at,
+                                                 .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error},
+                                                 .zero_writes = zero_writes,
                                                  .pacer = {.shared = node->migration, .counter = counter}};
     int rc = pthread_create(&thread->thread, NULL, migration_main, thread);
     if (rc != 0) {

@@ -51,19 +51,22 @@ uint32_t update_directory(struct update *update, const struct region_entry *entr
         header.used = entry->slot < header.used ? header.used : entry->slot + 1;
         header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
         region_entry_encode(entry, update->entries + i * REGION_ENTRY_BYTES);
-        update_write(update, region_entry_address(directory->grid_bytes, entry->slot), update->entries + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
+        update_write(update, region_entry_address(directory->grid_bytes, entry->slot),
+                     update->entries + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
     }
     header.generation++;
     region_header_encode(&directory->header, update->directory_before);
     region_header_encode(&header, update->directory_after);
     update_write(update, region_header_address(directory->grid_bytes), update->directory_after, REGION_HEADER_BYTES);
-    return update_compare(update, region_header_address(directory->grid_bytes), update->directory_before, REGION_HEADER_BYTES);
+    return update_compare(update, region_header_address(directory->grid_bytes), update->directory_before,
+                          REGION_HEADER_BYTES);
 }
 
 void update_entry_copy(struct update *update, const struct region_entry *entries, size_t index)
 {
     if (update->entries)
-        update_write(update, entries[index].info.address + REGION_ENTRY_COPY_AT, update->entries + index * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
+        update_write(update, entries[index].info.address + REGION_ENTRY_COPY_AT,
+                     update->entries + index * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
 }
 
 enum mcomp_status update_commit(struct update *update)

@@ -20,7 +20,8 @@ void disks_status_fill(struct primary *primary, Mcomp__V1__StatusResult *status)
         text_show(refusal, sizeof refusal, full, strlen(full));
         status->copy_text = refusal;
     }
-    bool has_own = status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_WHOLE, has_other = status->copies == 2 && partner.has_journal;
+    bool has_own = status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_WHOLE,
+         has_other = status->copies == 2 && partner.has_journal;
     status->disks = (uint32_t)has_own + has_other;
     status->recent_resyncs = partner.recent_resyncs;
     if (status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS)
@@ -30,5 +31,6 @@ void disks_status_fill(struct primary *primary, Mcomp__V1__StatusResult *status)
     else if (status->copies < 2)
         status->disks_text = status->copy_text;
     else if (!has_other)
-        status->disks_text = (char *)"its backup has no journal: set journal = \"always\" on that machine, and restart the process";
+        status->disks_text =
+            (char *)"its backup has no journal: set journal = \"always\" on that machine, and restart the process";
 }

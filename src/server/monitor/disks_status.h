@@ -7,7 +7,8 @@
 
 struct primary;
 
-/** Fills in the `disks` fields of a status whose fields for copies and the journal are set. The texts stay valid until the thread's next call. Any thread. */
+/** Fills in the `disks` fields of a status whose fields for copies and the journal are set. The texts stay valid until
+ *  the thread's next call. Any thread. */
 void disks_status_fill(struct primary *primary, Mcomp__V1__StatusResult *status);
 
 #endif

@@ -76,7 +76,8 @@ static bool add_client(struct connected_user *user, void *arg)
     return true;
 }
 
-enum execute_result run_clients(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_clients(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
     struct client_list listing = {.entry = arena_alloc(executor->arena, CLIENTS_PER_REPLY * sizeof *listing.entry),
                                   .list = arena_alloc(executor->arena, CLIENTS_PER_REPLY * sizeof(void *))};
@@ -118,14 +119,15 @@ static bool matches_address(const struct oplog_client *client, const char *reque
     if (port)
         *port = 0;
     size_t bytes = strlen(host);
-    return strcmp(host, requested) == 0 || (*host == '[' && strlen(requested) == bytes - 2 && memcmp(host + 1, requested, bytes - 2) == 0);
+    return strcmp(host, requested) == 0 ||
+           (*host == '[' && strlen(requested) == bytes - 2 && memcmp(host + 1, requested, bytes - 2) == 0);
 }
 
 static bool mark_if_matching(struct connected_user *user, void *arg)
 {
     struct disconnect_filter *filter = arg;
     bool matches = (!filter->user[0] || strcmp(connected_users_name(user->client.who), filter->user) == 0) &&
-                    (!filter->address[0] || matches_address(&user->client, filter->address));
+                   (!filter->address[0] || matches_address(&user->client, filter->address));
     if (!matches || user == filter->self)
         return true;
     atomic_store_explicit(&user->must_close, true, memory_order_relaxed);
@@ -133,7 +135,8 @@ static bool mark_if_matching(struct connected_user *user, void *arg)
     return true;
 }
 
-enum execute_result run_end_clients(const struct executor *executor UNUSED, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_clients(const struct executor *executor UNUSED, const struct wire_request *request,
+                                    struct reply *reply)
 {
     const Mcomp__V1__EndClients *requested = request->full->end_clients;
     const struct conn *conn = reply->caller->conn;
@@ -145,10 +148,11 @@ enum execute_result run_end_clients(const struct executor *executor UNUSED, cons
     for (uint32_t i = 0; filter.ended > 0 && i < server->config.server.io_threads; i++)
         io_thread_wake(server->io[i]);
     gateway_wake();
-    char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], user[TEXT_QUOTE_BYTES], address[TEXT_QUOTE_BYTES];
+    char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], user[TEXT_QUOTE_BYTES],
+        address[TEXT_QUOTE_BYTES];
     snprintf(keys, sizeof keys, "client=%s", oplog_client_text(&reply->caller->client, client));
-    log_line(LOG_INFO, "conn", "end-clients", keys, "%u connections of user %s at address %s were closed", filter.ended, text_quote(filter.user, user),
-             text_quote(filter.address, address));
+    log_line(LOG_INFO, "conn", "end-clients", keys, "%u connections of user %s at address %s were closed", filter.ended,
+             text_quote(filter.user, user), text_quote(filter.address, address));
     result.ended = filter.ended;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_END_CLIENTS, &result);
 }

@@ -16,8 +16,9 @@
 
 #define PEER_TEXT_BYTES 160u
 #define HELLO_REPLY_BYTES 1024u
-#define PROBE_DEFAULT_MS 2000u /* default time for probing all nodes; a request with a timeout gets half of its timeout */
-#define PROBE_MAX_MS 10000u    /* upper limit, since the probe blocks a worker */
+/* default time for probing all nodes; a request with a timeout gets half of its timeout */
+#define PROBE_DEFAULT_MS 2000u
+#define PROBE_MAX_MS 10000u /* upper limit, since the probe blocks a worker */
 #define SHARED_MEMORY "/dev/shm"
 #define HUGE_PAGES_BYTES 32u
 
@@ -34,7 +35,7 @@ struct probe {
     struct dialler dialler;
     struct arena *arena;
     struct peer_result *peers; /* indexed by node */
-    uint32_t pending;   /* number of peers without a result yet */
+    uint32_t pending;          /* number of peers without a result yet */
 };
 
 uint64_t diagnose_reply_size(const struct wire_request *request UNUSED)
@@ -53,7 +54,8 @@ static void finish_peer(struct probe *probe, uint32_t node, const char *problem)
     peer->is_done = true;
     if (problem) {
         size_t fits = strnlen(problem, sizeof peer->problem - 1);
-        snprintf(peer->problem, sizeof peer->problem, "%.*s", (int)(problem[fits] ? text_whole(problem, fits) : fits), problem);
+        snprintf(peer->problem, sizeof peer->problem, "%.*s", (int)(problem[fits] ? text_whole(problem, fits) : fits),
+                 problem);
         peer->state.problem = peer->problem;
     } else {
         peer->state.round_trip_ns = dialler_connect_ns(&probe->dialler, node);
@@ -99,7 +101,8 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
 {
     struct dialler *dialler = &probe->dialler;
     ev_timer timeout;
-    dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies; /* split the timeout, so that there is time to try the node's other process */
+    /* split the timeout, so that there is time to try the node's other process */
+    dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies;
     for (uint32_t node = 0; node < probe->nodes; node++)
         if (node != self)
             dialler_connect(dialler, node);
@@ -109,14 +112,18 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
     ev_timer_stop(dialler->loop, &timeout);
     for (uint32_t node = 0; node < probe->nodes; node++)
         if (node != self)
-            finish_peer(probe, node, dialler_state(dialler, node) == DIAL_LOOKING_UP ? "its name was not resolved in time" : "it does not answer");
+            finish_peer(probe, node,
+                        dialler_state(dialler, node) == DIAL_LOOKING_UP ? "its name was not resolved in time"
+                                                                        : "it does not answer");
 }
 
 /** Fills `peers`, which has an element for each node. Returns false if resources are short. */
-static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t nodes, uint32_t request_timeout_ms, struct arena *arena)
+static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t nodes, uint32_t request_timeout_ms,
+                        struct arena *arena)
 {
     struct probe probe = {.arena = arena, .peers = peers, .nodes = nodes, .pending = nodes - 1};
-    const struct dialler_callbacks calls = {.build_greeting = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
+    const struct dialler_callbacks calls = {
+        .build_greeting = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
     uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
     struct err ignored;
     for (uint32_t node = 0; node < nodes; node++) {
@@ -126,7 +133,8 @@ static bool probe_peers(const struct node *self, struct peer_result *peers, uint
     if (probe.pending == 0)
         return true;
     struct ev_loop *loop = ev_loop_new(EVFLAG_AUTO);
-    bool is_open = loop && dialler_open(&probe.dialler, self->config, LOOKUP_SERVERS, loop, HELLO_REPLY_BYTES, &calls, &ignored) == MCOMP_OK;
+    bool is_open = loop && dialler_open(&probe.dialler, self->config, LOOKUP_SERVERS, loop, HELLO_REPLY_BYTES, &calls,
+                                        &ignored) == MCOMP_OK;
     if (is_open)
         run_probe(&probe, self->number, (timeout_ms < PROBE_MAX_MS ? timeout_ms : PROBE_MAX_MS) / 1000.);
     dialler_close(&probe.dialler);
@@ -160,7 +168,8 @@ static void read_mount_huge_option(char text[HUGE_PAGES_BYTES])
     text[0] = 0;
     while (file && getmntent_r(file, &mount, line, sizeof line)) {
         size_t bytes = strcmp(mount.mnt_dir, "/") == 0 ? 0 : strlen(mount.mnt_dir);
-        if (strncmp(SHARED_MEMORY, mount.mnt_dir, bytes) != 0 || (SHARED_MEMORY[bytes] != '/' && SHARED_MEMORY[bytes] != 0) || bytes < best)
+        if (strncmp(SHARED_MEMORY, mount.mnt_dir, bytes) != 0 ||
+            (SHARED_MEMORY[bytes] != '/' && SHARED_MEMORY[bytes] != 0) || bytes < best)
             continue;
         const char *option = hasmntopt(&mount, "huge");
         best = bytes;
@@ -171,8 +180,9 @@ static void read_mount_huge_option(char text[HUGE_PAGES_BYTES])
         endmntent(file);
 }
 
-/** Determines the huge page policy that applies to SHARED_MEMORY. The kernel's global setting is for shared memory outside mounts, but two of its values
- *  override all mounts. New segments request huge pages, which newer kernels grant regardless of the mount option. */
+/** Determines the huge page policy that applies to SHARED_MEMORY. The kernel's global setting is for shared memory
+ *  outside mounts, but two of its values override all mounts. New segments request huge pages, which newer kernels
+ *  grant regardless of the mount option. */
 static void read_huge_page_policy(char text[HUGE_PAGES_BYTES])
 {
     read_selected_option("/sys/kernel/mm/transparent_hugepage/shmem_enabled", text);
@@ -183,7 +193,8 @@ static void read_huge_page_policy(char text[HUGE_PAGES_BYTES])
         snprintf(text, HUGE_PAGES_BYTES, "advise");
 }
 
-enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request,
+                                 struct reply *reply)
 {
     const struct node *node = executor->node;
     uint32_t nodes = config_node_count(node->config);

@@ -6,8 +6,8 @@
 #include <time.h>
 
 #define MAP_CELLS_MAX 65536u
-#define CELL_REPLY_BYTES 25u /* One 64-bit and three 32-bit varints. */
-#define PAGE_METADATA_BYTES 16u  /* Metadata read from the segment per page. */
+#define CELL_REPLY_BYTES 25u    /* One 64-bit and three 32-bit varints. */
+#define PAGE_METADATA_BYTES 16u /* Metadata read from the segment per page. */
 
 static uint64_t count_cells(const Mcomp__V1__MapQuery *query)
 {
@@ -17,12 +17,15 @@ static uint64_t count_cells(const Mcomp__V1__MapQuery *query)
 enum mcomp_status check_map(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__MapQuery *query = request->full->map;
-    if ((query->address | query->length | query->cell_bytes) % PAGE_BYTES || query->length == 0 || query->cell_bytes == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, length and cell_bytes must be multiples of %u, and the last two greater than 0",
+    if ((query->address | query->length | query->cell_bytes) % PAGE_BYTES || query->length == 0 ||
+        query->cell_bytes == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "address, length and cell_bytes must be multiples of %u, and the last two greater than 0",
                        PAGE_BYTES);
     if (count_cells(query) > MAP_CELLS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " cells; the maximum is %u: request larger cells or a shorter range", count_cells(query),
-                       MAP_CELLS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%" PRIu64 " cells; the maximum is %u: request larger cells or a shorter range",
+                       count_cells(query), MAP_CELLS_MAX);
     return node_check_range(node, query->address, query->length, err);
 }
 
@@ -50,7 +53,8 @@ enum execute_result run_map(const struct executor *executor, const struct wire_r
         struct segment_writes cell;
         bool has_prepared_write = segment_may_be_written(node->segment, offset, bytes);
         segment_get_writes(node->segment, offset, bytes, query->since_round, &cell);
-        /* Count a prepared write as a write. Tools that search for unused memory then read the cell, and so wait for the transaction's outcome. */
+        /* Count a prepared write as a write. Tools that search for unused memory then read the cell, and so wait for
+         * the transaction's outcome. */
         cell.written += has_prepared_write && cell.written == 0;
         writes[i] = cell.count;
         page_stats[i] = cell.last_s;

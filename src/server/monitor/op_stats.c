@@ -8,7 +8,8 @@
 #define BUCKET_REPLY_BYTES 16u    /* Encoded size of one histogram bucket: a bound below 2^40 and a 64-bit count. */
 #define OPERATION_REPLY_BYTES 96u /* Size per operation, excluding its buckets. */
 
-uint64_t stats_reply_size(const struct wire_request *request UNUSED) /* worst case: every bucket of every operation is in use */
+/* worst case: every bucket of every operation is in use */
+uint64_t stats_reply_size(const struct wire_request *request UNUSED)
 {
     return WIRE_HEADER_BYTES + WIRE_OP_COUNT * (uint64_t)(STAT_BUCKETS * BUCKET_REPLY_BYTES + OPERATION_REPLY_BYTES);
 }
@@ -51,7 +52,8 @@ enum execute_result run_stats(const struct executor *executor, const struct wire
     Mcomp__V1__OperationStats *list[WIRE_OP_COUNT];
     if (!all || !entry)
         return reply_fail_memory(node, request, reply);
-    all = (struct stats *)(((uintptr_t)all + _Alignof(struct stats) - 1) / _Alignof(struct stats) * _Alignof(struct stats));
+    all = (struct stats *)(((uintptr_t)all + _Alignof(struct stats) - 1) / _Alignof(struct stats) *
+                           _Alignof(struct stats));
     memset(all, 0, sizeof *all);
     server_collect_stats(reply->caller->conn->io->server, all);
     Mcomp__V1__StatsResult result = MCOMP__V1__STATS_RESULT__INIT;

@@ -16,10 +16,10 @@ enum { ID_HANDSHAKE = 1, ID_STATUS, ID_NEWEST, IDS };
 struct snapshot_status_client {
     const struct config *config; /* borrowed */
     uint32_t node;
-    struct ev_loop *loop;        /* owned; runs only during a query */
+    struct ev_loop *loop; /* owned; runs only during a query */
     ev_timer timeout;
     struct dialler dialler;
-    Response *responses[IDS];         /* owned; the last response to each request ID */
+    Response *responses[IDS]; /* owned; the last response to each request ID */
     bool awaited[IDS];
 };
 
@@ -54,7 +54,8 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct err err;
     Response *response = mcomp__snapshot__v1__response__unpack(NULL, bytes, body);
     bool valid = response && response->id >= ID_HANDSHAKE && response->id < IDS &&
-                 response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS && response->round_status->node == node;
+                 response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS &&
+                 response->round_status->node == node;
     if (!valid) {
         err_set(&err, MCOMP_UNAVAILABLE, "it is not the snapshot process of node %" PRIu32, node);
         mcomp__snapshot__v1__response__free_unpacked(response, NULL);
@@ -113,7 +114,8 @@ void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__S
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, const struct config *config, uint32_t node,
+                                       struct err *err)
 {
     *out = NULL;
     if (!config->node[node].snapshot_address.host[0])
@@ -128,8 +130,10 @@ enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, cons
     client->node = node;
     client->loop = loop;
     ev_init(&client->timeout, timeout_cb);
-    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
-    enum mcomp_status code = dialler_open(&client->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
+    enum mcomp_status code =
+        dialler_open(&client->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
         *out = client;
     else

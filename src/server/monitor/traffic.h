@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Per-client traffic counters. Each counter has one writer at a time, so no locked instructions are needed. The I/O thread counts in the
- *  connection. A worker counts in its request, and the I/O thread adds that when the request returns. */
+/** Per-client traffic counters. Each counter has one writer at a time, so no locked instructions are needed. The I/O
+ *  thread counts in the connection. A worker counts in its request, and the I/O thread adds that when the request
+ *  returns. */
 #ifndef SERVER_MONITOR_TRAFFIC_H
 #define SERVER_MONITOR_TRAFFIC_H
 
@@ -27,8 +28,10 @@ static inline void traffic_count(struct traffic *traffic, enum traffic_kind kind
 /** Counts a request that has no transaction items. */
 void traffic_count_simple_request(struct traffic *traffic, const struct wire_request *request, uint64_t bytes);
 
-/** Counts an answered request. Its `payload` bytes, as defined for the statistics, count only if it succeeded (`done`). */
-static inline void traffic_count_request(struct traffic *traffic, const struct wire_request *request, bool done, uint64_t payload)
+/** Counts an answered request. Its `payload` bytes, as defined for the statistics, count only if it succeeded
+ *  (`done`). */
+static inline void traffic_count_request(struct traffic *traffic, const struct wire_request *request, bool done,
+                                         uint64_t payload)
 {
     const struct wire_txn *txn = request->txn;
     if (!txn) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A change is checked against the directory as it is now, and executed later. That is safe because the change compares the header, and every change
- *  increments the generation: if the compare holds, the entries are still those that were checked. */
+/** A change is checked against the directory as it is now, and executed later. That is safe because the change compares
+ *  the header, and every change increments the generation: if the compare holds, the entries are still those that were
+ *  checked. */
 #include "server/names/directory_change.h"
 
 #include <inttypes.h>
@@ -15,19 +16,22 @@ struct change {
     const struct executor *executor;
     const struct rights *rights;
     const struct directory_view *view;
-    bool is_legacy;                        /* the client may not renew epochs */
+    bool is_legacy;                         /* the client may not renew epochs */
     const struct txn_item *compare, *write; /* of the header, or NULL */
-    struct region_header current, next;    /* the header now, and as the change must write it; all zero without a directory */
-    enum segment_outcome outcome;          /* of the last read */
+    /* the header now, and as the change must write it; all zero without a directory */
+    struct region_header current, next;
+    enum segment_outcome outcome; /* of the last read */
     struct err *err;
 };
 
 enum segment_outcome directory_change_deny(const struct directory_view *view, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
-    (void)err_set(err, MCOMP_PERMISSION_DENIED, "%s may change the bytes from 0x%" PRIx64 " on only by creating, growing and dropping regions: they are "
-                  "reserved for the region directory, from which other users get rights by name. Anything else takes  write = \"all\"",
-                  identity_text(&view->rights->identity, who), view->filter.from);
+    (void)err_set(
+        err, MCOMP_PERMISSION_DENIED,
+        "%s may change the bytes from 0x%" PRIx64 " on only by creating, growing and dropping regions: they are "
+        "reserved for the region directory, from which other users get rights by name. Anything else takes  write = \"all\"",
+        identity_text(&view->rights->identity, who), view->filter.from);
     return SEGMENT_UNDONE;
 }
 
@@ -40,7 +44,8 @@ static bool deny_malformed(struct change *change)
 static bool deny(struct change *change, const char *action, const char *reason)
 {
     char who[IDENTITY_TEXT_BYTES];
-    (void)err_set(change->err, MCOMP_PERMISSION_DENIED, "%s may not %s: %s", identity_text(&change->rights->identity, who), action, reason);
+    (void)err_set(change->err, MCOMP_PERMISSION_DENIED, "%s may not %s: %s",
+                  identity_text(&change->rights->identity, who), action, reason);
     return false;
 }
 
@@ -64,27 +69,32 @@ static bool matches_any_user(const struct config *config, const char *name, bool
 
 static bool is_same_region(const struct region_entry *a, const struct region_entry *b)
 {
-    return a->state != REGION_FREE && b->state != REGION_FREE && a->info.id == b->info.id && a->info.address == b->info.address &&
-           strcmp(a->info.name, b->info.name) == 0;
+    return a->state != REGION_FREE && b->state != REGION_FREE && a->info.id == b->info.id &&
+           a->info.address == b->info.address && strcmp(a->info.name, b->info.name) == 0;
 }
 
-/** Checks that a legacy client takes no memory away from a name that matches a pattern. It may not renew the epochs, by which nodes learn of that. */
-static bool check_legacy_entry(struct change *change, const struct region_entry *before, const struct region_entry *after)
+/** Checks that a legacy client takes no memory away from a name that matches a pattern. It may not renew the epochs, by
+ *  which nodes learn of that. */
+static bool check_legacy_entry(struct change *change, const struct region_entry *before,
+                               const struct region_entry *after)
 {
     if (before->state == REGION_FREE || !matches_any_user(change->rights->config, before->info.name, true) ||
         (is_same_region(before, after) && after->state == before->state && after->info.bytes >= before->info.bytes))
         return true;
-    (void)err_set(change->err, MCOMP_FAILED_PRECONDITION, "users have rights to this region by its name, so only a newer mcomp can drop or replace it: "
+    (void)err_set(change->err, MCOMP_FAILED_PRECONDITION,
+                  "users have rights to this region by its name, so only a newer mcomp can drop or replace it: "
                   "upgrade this program");
     return false;
 }
 
 static bool covers_region(const struct config_ranges *ranges, const struct region_entry *entry)
 {
-    return entry->state == REGION_FREE || directory_ranges_cover(ranges, entry->info.address, entry->info.address + entry->info.bytes);
+    return entry->state == REGION_FREE ||
+           directory_ranges_cover(ranges, entry->info.address, entry->info.address + entry->info.bytes);
 }
 
-/** Checks the name and the memory of an entry that a user writes. Only rights by range count, or it could move its regions out of its quota. */
+/** Checks the name and the memory of an entry that a user writes. Only rights by range count, or it could move its
+ *  regions out of its quota. */
 static bool check_new_entry(struct change *change, const struct region_entry *before, const struct region_entry *after)
 {
     const struct rights *rights = change->rights;
@@ -98,7 +108,8 @@ static bool check_new_entry(struct change *change, const struct region_entry *be
     if (!patterns_strip_prefix(info->name) && !region_is_placeholder(after))
         return deny(change, "use this name", "it is reserved for the servers and for restores");
     if (matches_any_user(rights->config, info->name, false) && !rights_match_name(rights, true, info->name))
-        return deny(change, "use this name", "it matches the `names` of another user in mcomp.cfg: choose another name");
+        return deny(change, "use this name",
+                    "it matches the `names` of another user in mcomp.cfg: choose another name");
     /* A name that matches a pattern lets someone read the memory, so the user must be allowed to. */
     return !matches_any_user(rights->config, info->name, true) ||
            rights_check_range(rights, false, info->address, info->address + info->bytes, change->err) == MCOMP_OK;
@@ -110,11 +121,13 @@ static bool check_user_entry(struct change *change, const struct region_entry *b
     bool is_new = after->state != REGION_FREE && (before->state == REGION_FREE || before->info.id != after->info.id);
     uint64_t grid_bytes = change->view->header + REGION_PAGE_BYTES;
     /* A slot beyond `used` may contain anything, so `used` must not skip one. */
-    if (after->slot > change->current.used || after->slot >= change->current.slots || (is_new && after->info.id != change->next.next_id++) ||
+    if (after->slot > change->current.used || after->slot >= change->current.slots ||
+        (is_new && after->info.id != change->next.next_id++) ||
         (after->is_extended && after->info.address < grid_bytes))
         return deny_malformed(change);
     change->next.used += after->slot == change->current.used;
-    if (!covers_region(&change->rights->write, before)) /* The user may be unable to see this entry, so the message does not describe it. */
+    /* The user may be unable to see this entry, so the message does not describe it. */
+    if (!covers_region(&change->rights->write, before))
         return deny(change, "change this directory entry", "its region is outside the user's  write  ranges");
     if (is_new && region_rules_check_slot(change->rights, change->current.slots, after->slot, change->err) != MCOMP_OK)
         return false;
@@ -127,15 +140,19 @@ static bool check_entry(struct change *change, const struct txn_item *item)
     bool is_trusted = change->rights->writes_all;
     uint8_t stored[REGION_ENTRY_BYTES];
     struct err ignored;
-    if (item->kind != TXN_ITEM_WRITE || item->length != REGION_ENTRY_BYTES || item->address % REGION_ENTRY_BYTES || item->address >= view->header)
+    if (item->kind != TXN_ITEM_WRITE || item->length != REGION_ENTRY_BYTES || item->address % REGION_ENTRY_BYTES ||
+        item->address >= view->header)
         return is_trusted || deny_malformed(change);
-    struct region_entry before = {.slot = (uint32_t)((view->header - item->address) / REGION_ENTRY_BYTES) - 1}, after = before;
+    struct region_entry before = {.slot = (uint32_t)((view->header - item->address) / REGION_ENTRY_BYTES) - 1},
+                        after = before;
     if (!read_bytes(change, item->address, stored, sizeof stored))
         return false;
-    if ((before.slot < change->current.used && region_entry_decode(stored, view->filter.from, &before, &ignored) != MCOMP_OK) ||
+    if ((before.slot < change->current.used &&
+         region_entry_decode(stored, view->filter.from, &before, &ignored) != MCOMP_OK) ||
         region_entry_decode(item->data, view->filter.from, &after, &ignored) != MCOMP_OK)
         return is_trusted || deny_malformed(change);
-    return (is_trusted || check_user_entry(change, &before, &after)) && (!change->is_legacy || check_legacy_entry(change, &before, &after));
+    return (is_trusted || check_user_entry(change, &before, &after)) &&
+           (!change->is_legacy || check_legacy_entry(change, &before, &after));
 }
 
 /* ---- the transaction ---- */
@@ -158,7 +175,8 @@ static bool is_valid_creation(struct change *change)
     for (uint64_t at = change->view->filter.from; at <= change->view->header; at += sizeof stored)
         if (!read_bytes(change, at, stored, sizeof stored) || memcmp(stored, zeros, sizeof stored) != 0)
             return false;
-    change->next = (struct region_header){.slots = region_default_slots(change->executor->node->size), .generation = 1, .next_id = 1};
+    change->next = (struct region_header){
+        .slots = region_default_slots(change->executor->node->size), .generation = 1, .next_id = 1};
     return true;
 }
 
@@ -169,7 +187,8 @@ static bool check_items(struct change *change, const struct wire_txn *txn)
     change->next = change->current;
     change->next.generation++;
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
-        if (item == change->write || !txn_item_changes(item) || item->length == 0 || item->address + item->length <= change->view->filter.from)
+        if (item == change->write || !txn_item_changes(item) || item->length == 0 ||
+            item->address + item->length <= change->view->filter.from)
             continue;
         if (!check_entry(change, item))
             return false;
@@ -195,10 +214,11 @@ static bool has_current_header(struct change *change)
     return !change->compare || memcmp(change->compare->data, header, sizeof header) == 0;
 }
 
-enum segment_outcome directory_change_check(const struct executor *executor, const struct caller *caller, const struct wire_txn *txn,
-                                            struct directory_view *view, struct err *err)
+enum segment_outcome directory_change_check(const struct executor *executor, const struct caller *caller,
+                                            const struct wire_txn *txn, struct directory_view *view, struct err *err)
 {
-    struct change change = {.executor = executor, .rights = view->rights, .view = view, .is_legacy = !caller->supports_growth, .err = err};
+    struct change change = {
+        .executor = executor, .rights = view->rights, .view = view, .is_legacy = !caller->supports_growth, .err = err};
     if (change.rights->writes_all && !change.is_legacy)
         return SEGMENT_DONE;
     find_header_items(&change, txn);
@@ -207,7 +227,8 @@ enum segment_outcome directory_change_check(const struct executor *executor, con
     if (has_current_header(&change)) {
         if (check_items(&change, txn))
             return SEGMENT_DONE;
-        /* A client that has only lost a race must see its compare fail, so check that the entries belonged to its header. */
+        /* A client that has only lost a race must see its compare fail, so check that the entries belonged to its
+         * header. */
         if (change.outcome == SEGMENT_DONE && has_current_header(&change))
             return SEGMENT_UNDONE;
     }

@@ -11,11 +11,13 @@
 
 static _Atomic uint64_t last_known_bytes; /* the directory's length when its header was last readable, or 0 */
 
-/** Returns the address at which the directory starts, or will start once it is created. Never waits, because a lock request cannot be deferred, and a fence
- *  must not wait for changes to other entries. Only a restore changes the result. */
+/** Returns the address at which the directory starts, or will start once it is created. Never waits, because a lock
+ *  request cannot be deferred, and a fence must not wait for changes to other entries. Only a restore changes the
+ *  result. */
 static uint64_t find_directory_start(const struct node *node)
 {
-    uint64_t end = node->base + node->size, known = atomic_load_explicit(&last_known_bytes, memory_order_relaxed), bytes = directory_bytes_for(node->size);
+    uint64_t end = node->base + node->size, known = atomic_load_explicit(&last_known_bytes, memory_order_relaxed),
+             bytes = directory_bytes_for(node->size);
     uint8_t encoded[REGION_HEADER_BYTES];
     struct region_header header;
     struct err ignored;
@@ -53,20 +55,27 @@ static uint64_t count_visible_bytes(const struct directory_view *view, uint64_t 
     struct err ignored;
     if (address < view->header)
         return is_entry_visible(view, address, stored) ? REGION_ENTRY_BYTES : 0;
-    /* Without a directory, these bytes may be a program's data. A damaged header is shown, so that the client reports the damage. */
-    return address == view->header && region_header_decode(stored, UINT64_MAX, &header, &ignored) != MCOMP_NOT_FOUND ? REGION_HEADER_BYTES : 0;
+    /* Without a directory, these bytes may be a program's data. A damaged header is shown, so that the client reports
+     * the damage. */
+    return address == view->header && region_header_decode(stored, UINT64_MAX, &header, &ignored) != MCOMP_NOT_FOUND
+               ? REGION_HEADER_BYTES
+               : 0;
 }
 
-/** Implements segment_filter.mask. An entry never spans two stripes, so all of it is stable while any of its bytes are. */
-static bool mask_hidden_bytes(const struct segment_filter *filter, const struct txn_item *item, const uint8_t *stored, uint8_t *copy)
+/** Implements segment_filter.mask. An entry never spans two stripes, so all of it is stable while any of its bytes
+ *  are. */
+static bool mask_hidden_bytes(const struct segment_filter *filter, const struct txn_item *item, const uint8_t *stored,
+                              uint8_t *copy)
 {
     const struct directory_view *view = (const struct directory_view *)filter;
     uint64_t from = item->address, to = from + item->length;
     bool must_fail = view->is_outdated && from == view->header;
     if (directory_ranges_cover(&view->rights->read, from, to))
         return must_fail;
-    for (uint64_t at = from < filter->from ? filter->from : from - from % REGION_ENTRY_BYTES; at < to; at += REGION_ENTRY_BYTES) {
-        uint64_t hidden_from = at + count_visible_bytes(view, at, at < from ? stored - (from - at) : stored + (at - from));
+    for (uint64_t at = from < filter->from ? filter->from : from - from % REGION_ENTRY_BYTES; at < to;
+         at += REGION_ENTRY_BYTES) {
+        uint64_t hidden_from =
+            at + count_visible_bytes(view, at, at < from ? stored - (from - at) : stored + (at - from));
         uint64_t hidden_to = to < at + REGION_ENTRY_BYTES ? to : at + REGION_ENTRY_BYTES;
         hidden_from = hidden_from < from ? from : hidden_from;
         if (hidden_from >= hidden_to)
@@ -80,7 +89,8 @@ static bool mask_hidden_bytes(const struct segment_filter *filter, const struct 
 
 /* ---- checking requests ---- */
 
-/** Returns true if a range of this node has bytes in the directory. The first call that needs the directory's start looks it up. */
+/** Returns true if a range of this node has bytes in the directory. The first call that needs the directory's start
+ *  looks it up. */
 static bool touches_directory(const struct node *node, struct directory_view *view, uint64_t address, uint64_t length)
 {
     if (length == 0 || !directory_guard_is_near(node, address + length))
@@ -90,11 +100,13 @@ static bool touches_directory(const struct node *node, struct directory_view *vi
     return address + length > view->filter.from;
 }
 
-/** Returns true if a read before the directory was only authorized because the directory seemed longer then, which can happen around a restore. */
-static bool is_misjudged_read(const struct node *node, const struct directory_view *view, uint64_t address, uint64_t length, struct err *err)
+/** Returns true if a read before the directory was only authorized because the directory seemed longer then, which can
+ *  happen around a restore. */
+static bool is_misjudged_read(const struct node *node, const struct directory_view *view, uint64_t address,
+                              uint64_t length, struct err *err)
 {
-    return length > 0 && directory_guard_is_near(node, address + length) && address < view->filter.from && rights_have_patterns(view->rights) &&
-           !name_rights_may_read(node, view->rights, address, address + length) &&
+    return length > 0 && directory_guard_is_near(node, address + length) && address < view->filter.from &&
+           rights_have_patterns(view->rights) && !name_rights_may_read(node, view->rights, address, address + length) &&
            rights_check(view->rights, false, address, address + length, err) != MCOMP_OK;
 }
 
@@ -103,7 +115,8 @@ static bool is_prepare(const struct wire_request *request)
     return request->op == WIRE_OP_PREPARE || request->op == WIRE_OP_PREPARE_STEPS;
 }
 
-static bool has_step_in_directory(const struct node *node, const struct wire_request *request, struct directory_view *view)
+static bool has_step_in_directory(const struct node *node, const struct wire_request *request,
+                                  struct directory_view *view)
 {
     if (request->op != WIRE_OP_EXECUTE_STEPS && request->op != WIRE_OP_PREPARE_STEPS)
         return false;
@@ -114,8 +127,9 @@ static bool has_step_in_directory(const struct node *node, const struct wire_req
     return false;
 }
 
-static enum segment_outcome check_transaction(const struct executor *executor, const struct caller *caller, const struct wire_request *request,
-                                              struct directory_view *view, struct err *err)
+static enum segment_outcome check_transaction(const struct executor *executor, const struct caller *caller,
+                                              const struct wire_request *request, struct directory_view *view,
+                                              struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     bool has_changes = false;
@@ -128,13 +142,17 @@ static enum segment_outcome check_transaction(const struct executor *executor, c
         if (!is_inside)
             continue;
         has_changes |= txn_item_changes(item);
-        if (item->kind == TXN_ITEM_WRITE || directory_ranges_cover(&view->rights->read, item->address, item->address + item->length))
+        if (item->kind == TXN_ITEM_WRITE ||
+            directory_ranges_cover(&view->rights->read, item->address, item->address + item->length))
             continue;
         view->is_needed = true;
-        /* A Prepare locks what it reads until it is decided. A compare of a hidden entry fails, and so locks nothing. */
+        /* A Prepare locks what it reads until it is decided. A compare of a hidden entry fails, and so locks
+         * nothing. */
         if (is_prepare(request) && (item->kind != TXN_ITEM_COMPARE || item->address + item->length > view->header)) {
-            (void)err_set(err, MCOMP_PERMISSION_DENIED, "with rights by name, a transaction on several nodes may only compare the directory entries of "
-                          "its own regions: read the region directory with a separate request");
+            (void)err_set(
+                err, MCOMP_PERMISSION_DENIED,
+                "with rights by name, a transaction on several nodes may only compare the directory entries of "
+                "its own regions: read the region directory with a separate request");
             return SEGMENT_UNDONE;
         }
     }
@@ -145,12 +163,15 @@ static enum segment_outcome check_transaction(const struct executor *executor, c
     return view->rights->writes_all ? SEGMENT_DONE : directory_change_deny(view, err);
 }
 
-enum segment_outcome directory_guard_check(const struct executor *executor, const struct caller *caller, const struct wire_request *request,
-                                           struct directory_view *view, struct err *err)
+enum segment_outcome directory_guard_check(const struct executor *executor, const struct caller *caller,
+                                           const struct wire_request *request, struct directory_view *view,
+                                           struct err *err)
 {
     const struct node *node = executor->node;
     const struct rights *rights = caller->held_rights;
-    *view = (struct directory_view){.filter = {UINT64_MAX, mask_hidden_bytes}, .rights = rights, .header = node->base + node->size - REGION_PAGE_BYTES};
+    *view = (struct directory_view){.filter = {UINT64_MAX, mask_hidden_bytes},
+                                    .rights = rights,
+                                    .header = node->base + node->size - REGION_PAGE_BYTES};
     if (request->txn && server_operations[request->op].right != RIGHT_TO_CONNECT)
         return check_transaction(executor, caller, request, view, err);
     switch (server_operations[request->op].right) {
@@ -161,7 +182,10 @@ enum segment_outcome directory_guard_check(const struct executor *executor, cons
     case RIGHT_TO_WRITE:
     case RIGHT_TO_READ_WRITE:
     case RIGHT_TO_REGION: /* Even a request that only reads a structure may store its clock. */
-        return !rights->writes_all && touches_directory(node, view, request->address, request->length) ? directory_change_deny(view, err) : SEGMENT_DONE;
-    default: return SEGMENT_DONE;
+        return !rights->writes_all && touches_directory(node, view, request->address, request->length)
+                   ? directory_change_deny(view, err)
+                   : SEGMENT_DONE;
+    default:
+        return SEGMENT_DONE;
     }
 }

@@ -12,7 +12,9 @@ enum name_verdict {
     NAME_MUST_WAIT       /* for the fetch in reply->wait */
 };
 
-/** Checks a validated request inside the restore gate, before each attempt to run it. A refusal's status and message are in *err. */
-enum name_verdict name_check_request(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct err *err);
+/** Checks a validated request inside the restore gate, before each attempt to run it. A refusal's status and message
+ *  are in *err. */
+enum name_verdict name_check_request(const struct executor *executor, const struct wire_request *request,
+                                     struct reply *reply, struct err *err);
 
 #endif

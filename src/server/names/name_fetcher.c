@@ -17,15 +17,17 @@
 #include "server/structures/structure_table.h"
 
 #define POLL_NS UINT64_C(1000000000)
-#define TIMEOUT_MS 2000u               /* of a fetch's first attempt. The second gets twice as long */
+#define TIMEOUT_MS 2000u /* of a fetch's first attempt. The second gets twice as long */
 #define CONNECT_TIMEOUT_MS 5000u
-#define PACE_NS UINT64_C(10000000)     /* average interval between fetches that find no change, when requests keep asking for more */
-#define BURST 16u                      /* this many such fetches may run without a pause */
+/* average interval between fetches that find no change, when requests keep asking for more */
+#define PACE_NS UINT64_C(10000000)
+#define BURST 16u /* this many such fetches may run without a pause */
 #define REASON_BYTES 240u
 
 struct name_fetcher {
-    _Atomic(const struct name_table *) published; /* `table`, or NULL while that must grant nothing; stored under the lock */
-    _Atomic uint64_t finished;                    /* number of the last finished fetch; stored under the lock */
+    /* `table`, or NULL while that must grant nothing; stored under the lock */
+    _Atomic(const struct name_table *) published;
+    _Atomic uint64_t finished; /* number of the last finished fetch; stored under the lock */
     _Atomic bool stopping;
     struct name_fetcher_options options;
     pthread_t thread;
@@ -35,7 +37,7 @@ struct name_fetcher {
     struct mcomp *grid;
     uint32_t node_count; /* when `grid` was opened */
     uint64_t poll_ns;    /* monotonic time of the next poll */
-    uint64_t paced_ns;   /* grows by PACE_NS with each fruitless fetch, and may run BURST intervals ahead of the clock */
+    uint64_t paced_ns; /* grows by PACE_NS with each fruitless fetch, and may run BURST intervals ahead of the clock */
 
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
@@ -45,17 +47,19 @@ struct name_fetcher {
     bool is_unreachable;      /* the last fetch found the directory's node unavailable */
     uint64_t memory_id;
     uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
-    uint64_t succeeded;       /* the last fetch that got the current entries */
-    uint64_t revoked;         /* the last fetch after which no older table granted rights */
-    char reason[REASON_BYTES]; /* why the last fetch failed; empty if it did not */
+    uint64_t succeeded;                               /* the last fetch that got the current entries */
+    uint64_t revoked;                                 /* the last fetch after which no older table granted rights */
+    char reason[REASON_BYTES];                        /* why the last fetch failed; empty if it did not */
 };
 
 /* ---- replacing the table ---- */
 
-/** Returns true if the region's memory no longer belongs to it. Data that was merely named stays as it is, unless users had rights to it by that name. */
+/** Returns true if the region's memory no longer belongs to it. Data that was merely named stays as it is, unless users
+ *  had rights to it by that name. */
 static bool is_vacated(const struct listed_region *region, const struct name_table *after)
 {
-    return region->entry.state == REGION_IN_USE && (region->grants_rights || !region->entry.info.in_place) && !name_table_find_successor(after, &region->entry);
+    return region->entry.state == REGION_IN_USE && (region->grants_rights || !region->entry.info.in_place) &&
+           !name_table_find_successor(after, &region->entry);
 }
 
 /** Ends the locks in a vacated region, whose waiters would write to it, and stops background work on its structure. */
@@ -65,18 +69,21 @@ static void vacate(const struct name_fetcher_options *options, const struct mcom
     struct structure_record record;
     options->revoke_locks(options->arg, info->address, info->address + info->bytes);
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
-        if (structure_table_get(node->structures, i, &record) && node->base + record.offset - info->address < info->bytes)
+        if (structure_table_get(node->structures, i, &record) &&
+            node->base + record.offset - info->address < info->bytes)
             structure_table_remove(node->structures, i, record.id);
     }
 }
 
 /** Ends what the old table allowed and the new one does not. No request may still be using the old table. */
-static void end_lost_rights(const struct name_fetcher_options *options, const struct name_table *before, const struct name_table *after)
+static void end_lost_rights(const struct name_fetcher_options *options, const struct name_table *before,
+                            const struct name_table *after)
 {
     const struct node *node = options->node;
     bool has_lost = false;
     for (size_t i = 0; i < before->listing.count; i++) {
-        const struct listed_region *region = &before->listing.region[i], *successor = name_table_find_successor(after, &region->entry);
+        const struct listed_region *region = &before->listing.region[i],
+                                   *successor = name_table_find_successor(after, &region->entry);
         has_lost |= region->grants_rights && !(successor && successor->grants_rights);
         if (is_vacated(region, after))
             vacate(options, &region->entry.info);
@@ -87,7 +94,8 @@ static void end_lost_rights(const struct name_fetcher_options *options, const st
     }
 }
 
-/** Publishes a table, which may be NULL or the current one. Returns false if the node was restored since the fetch began. */
+/** Publishes a table, which may be NULL or the current one. Returns false if the node was restored since the fetch
+ *  began. */
 static bool publish(struct name_fetcher *fetcher, struct name_table *table, uint64_t memory_id)
 {
     const struct node *node = fetcher->options.node;
@@ -129,11 +137,13 @@ static void disconnect(struct name_fetcher *fetcher)
 }
 
 /** Tries twice, because it may have been this machine that stalled, or the handle may have an expired certificate. */
-static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t known_version, struct region_listing *listing, struct mcomp_error *error)
+static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t known_version,
+                                       struct region_listing *listing, struct mcomp_error *error)
 {
     const struct name_fetcher_options *options = &fetcher->options;
     const struct config *config = options->node->config;
-    const struct region_listing_query query = {.node = options->node->number, .known_version = known_version, .cancel = &fetcher->stopping};
+    const struct region_listing_query query = {
+        .node = options->node->number, .known_version = known_version, .cancel = &fetcher->stopping};
     uint32_t node_count = config_node_count(config);
     enum mcomp_status status = MCOMP_OK;
     if (node_count != fetcher->node_count)
@@ -141,12 +151,15 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
     fetcher->node_count = node_count;
     for (uint32_t attempt = 1; attempt <= 2; attempt++) {
         if (!fetcher->grid)
-            status = survey_connect_with_timeout(&fetcher->grid, CONNECT_TIMEOUT_MS, config, query.node, options->is_second, options->listen_at, error);
+            status = survey_connect_with_timeout(&fetcher->grid, CONNECT_TIMEOUT_MS, config, query.node,
+                                                 options->is_second, options->listen_at, error);
         if (fetcher->grid)
             status = region_listing_fetch(fetcher->grid, &query, listing, attempt * TIMEOUT_MS, error);
-        if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_CANCELLED)
+        if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED ||
+            status == MCOMP_CANCELLED)
             break;
-        if (attempt == 2 || (status != MCOMP_DEADLINE_EXCEEDED && status != MCOMP_UNAVAILABLE)) /* let a slow handshake finish */
+        /* let a slow handshake finish */
+        if (attempt == 2 || (status != MCOMP_DEADLINE_EXCEEDED && status != MCOMP_UNAVAILABLE))
             disconnect(fetcher);
     }
     if (status != MCOMP_UNIMPLEMENTED)
@@ -157,10 +170,12 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
 }
 
 /** Fetches the entries, and sets *table to a new table, or to the current one if they have not changed. */
-static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_discarded, struct name_table **table, struct mcomp_error *error)
+static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_discarded, struct name_table **table,
+                                     struct mcomp_error *error)
 {
     struct region_listing listing;
-    enum mcomp_status status = fetch_listing(fetcher, fetcher->table && !is_discarded ? fetcher->table->listing.version : 0, &listing, error);
+    enum mcomp_status status =
+        fetch_listing(fetcher, fetcher->table && !is_discarded ? fetcher->table->listing.version : 0, &listing, error);
     if (status != MCOMP_OK)
         return status;
     *table = listing.is_unchanged ? fetcher->table : name_table_create(&listing);
@@ -170,21 +185,26 @@ static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_disca
     return *table ? MCOMP_OK : MCOMP_RESOURCE_EXHAUSTED;
 }
 
-static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status status, const struct mcomp_error *error)
+static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status status,
+                                 const struct mcomp_error *error)
 {
     if (status != MCOMP_OK && status != MCOMP_CANCELLED && !fetcher->reason[0])
-        log_line(LOG_INFO, "names", "fetch", "", "cannot read the region directory, so users with names can use only the regions known so far: %s",
+        log_line(LOG_INFO, "names", "fetch", "",
+                 "cannot read the region directory, so users with names can use only the regions known so far: %s",
                  error->text);
     else if (status == MCOMP_OK && fetcher->reason[0])
         log_line(LOG_INFO, "names", "fetch", "", "the region directory can be read again");
-    snprintf(fetcher->reason, sizeof fetcher->reason, "%.*s", (int)sizeof fetcher->reason - 1, status == MCOMP_OK ? "" : error->text);
+    snprintf(fetcher->reason, sizeof fetcher->reason, "%.*s", (int)sizeof fetcher->reason - 1,
+             status == MCOMP_OK ? "" : error->text);
 }
 
-/** Runs one fetch, or frees the table if no user has patterns any more. Called with the lock held, which it releases meanwhile. */
+/** Runs one fetch, or frees the table if no user has patterns any more. Called with the lock held, which it releases
+ *  meanwhile. */
 static void run_fetch(struct name_fetcher *fetcher)
 {
     uint64_t number = ++fetcher->started, memory_id = fetcher->memory_id;
-    bool is_needed = rights_use_patterns(), is_discarded = fetcher->is_discarded, is_for_reuse = fetcher->requested_for_reuse > fetcher->finished;
+    bool is_needed = rights_use_patterns(), is_discarded = fetcher->is_discarded,
+         is_for_reuse = fetcher->requested_for_reuse > fetcher->finished;
     struct name_table *table = NULL;
     struct mcomp_error error;
     fetcher->is_active |= is_needed;
@@ -195,7 +215,8 @@ static void run_fetch(struct name_fetcher *fetcher)
     enum mcomp_status status = is_needed ? fetch_table(fetcher, is_discarded, &table, &error) : MCOMP_OK;
     bool is_fruitless = status != MCOMP_OK || table == fetcher->table;
     bool is_outdated = status == MCOMP_OK && !publish(fetcher, table, memory_id);
-    /* A recovery renews epochs while it restores the directory. No entries can be fetched then, so the old ones must stop counting. */
+    /* A recovery renews epochs while it restores the directory. No entries can be fetched then, so the old ones must
+     * stop counting. */
     bool suspends = status == MCOMP_FAILED_PRECONDITION && is_for_reuse;
     if (suspends)
         suspend(fetcher);
@@ -212,7 +233,8 @@ static void run_fetch(struct name_fetcher *fetcher)
     fetcher->is_unreachable = status == MCOMP_UNAVAILABLE;
     fetcher->succeeded = status == MCOMP_OK ? number : fetcher->succeeded;
     fetcher->revoked = status == MCOMP_OK || suspends ? number : fetcher->revoked;
-    if ((status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED) && fetcher->requested > number) /* do not make them wait as long again */
+    /* do not make them wait as long again */
+    if ((status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED) && fetcher->requested > number)
         number = fetcher->started = fetcher->requested;
     bool is_awaited = fetcher->requested > fetcher->finished;
     atomic_store(&fetcher->finished, number);
@@ -289,11 +311,14 @@ bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetc
 
 static enum mcomp_status describe_failure_locked(const struct name_fetcher *fetcher, struct err *err)
 {
-    return err_set(err, MCOMP_UNAVAILABLE, "rights by name cannot be checked until node %" PRIu32 ", which holds the region directory, serves again: %s",
+    return err_set(err, MCOMP_UNAVAILABLE,
+                   "rights by name cannot be checked until node %" PRIu32
+                   ", which holds the region directory, serves again: %s",
                    fetcher->options.node->config->nodes - 1, fetcher->reason);
 }
 
-enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err)
+enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose,
+                                          struct err *err)
 {
     LOCK_GUARD(&fetcher->lock);
     if ((purpose == NAME_FETCH_FOR_REUSE ? fetcher->revoked : fetcher->succeeded) >= fetch)
@@ -336,7 +361,8 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     if (!fetcher)
         return NULL;
     fetcher->options = *options;
-    MC_ASSERT(getrandom(&fetcher->memory_id, sizeof fetcher->memory_id, 0) == (ssize_t)sizeof fetcher->memory_id); /* cannot fail after boot */
+    /* cannot fail after boot */
+    MC_ASSERT(getrandom(&fetcher->memory_id, sizeof fetcher->memory_id, 0) == (ssize_t)sizeof fetcher->memory_id);
     pthread_mutex_init(&fetcher->lock, NULL);
     clock_cond_init(&fetcher->changed);
     return fetcher;

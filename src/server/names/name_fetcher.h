@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The thread that keeps a node's name table current. It polls the directory's node once a second, and fetches at once when a request waits for that. It does
- *  nothing while no user has patterns. See "The name table" in docs/internals/names.md.
+/** The thread that keeps a node's name table current. It polls the directory's node once a second, and fetches at once
+ *  when a request waits for that. It does nothing while no user has patterns. See "The name table" in
+ *  docs/internals/names.md.
  *
- *  Requests use the table only inside the restore gate. A fetch counts as finished when the new table is published and all requests that saw the old one have
- *  left the gate. Fetches are numbered from 1, and never overlap. All functions except open, stop and free are thread-safe. */
+ *  Requests use the table only inside the restore gate. A fetch counts as finished when the new table is published and
+ *  all requests that saw the old one have left the gate. Fetches are numbered from 1, and never overlap. All functions
+ *  except open, stop and free are thread-safe. */
 #ifndef SERVER_NAMES_NAME_FETCHER_H
 #define SERVER_NAMES_NAME_FETCHER_H
 
@@ -15,7 +17,8 @@ struct name_fetcher_options {
     bool is_second;                          /* this is the node's second process */
     const struct config_endpoint *listen_at; /* borrowed */
     void (*on_finished)(void *arg);          /* called, on any thread, when a fetch that was requested has finished */
-    void (*revoke_locks)(void *arg, uint64_t from, uint64_t to); /* called on the fetcher's thread when the region at [from, to) no longer exists */
+    /* called on the fetcher's thread when the region at [from, to) no longer exists */
+    void (*revoke_locks)(void *arg, uint64_t from, uint64_t to);
     void *arg;
 };
 
@@ -28,19 +31,22 @@ enum name_fetch_purpose {
 struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *options);
 /** Starts the thread. The node's lock service and I/O threads must be running. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status name_fetcher_start(struct name_fetcher *fetcher, struct err *err);
-/** Stops the thread. All pending and future fetches fail. Accepts NULL, as do name_fetcher_free() and name_fetcher_discard(). */
+/** Stops the thread. All pending and future fetches fail. Accepts NULL, as do name_fetcher_free() and
+ *  name_fetcher_discard(). */
 void name_fetcher_stop(struct name_fetcher *fetcher);
 void name_fetcher_free(struct name_fetcher *fetcher);
 
-/** Returns the table that grants rights, or NULL if none does. It is valid until the calling thread leaves the restore gate. */
+/** Returns the table that grants rights, or NULL if none does. It is valid until the calling thread leaves the restore
+ *  gate. */
 const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetcher);
 
-/** Returns the last table that was fetched, even if it grants no rights at present, or NULL. It is valid until name_fetcher_unlock_table(), which must follow
- *  soon in either case. Needs no restore gate. */
+/** Returns the last table that was fetched, even if it grants no rights at present, or NULL. It is valid until
+ *  name_fetcher_unlock_table(), which must follow soon in either case. Needs no restore gate. */
 const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher);
 void name_fetcher_unlock_table(struct name_fetcher *fetcher);
 
-/** Returns false if no table exists, and any later one will come from a fetch that has not started yet. Accepts NULL. */
+/** Returns false if no table exists, and any later one will come from a fetch that has not started yet. Accepts
+ *  NULL. */
 bool name_fetcher_is_needed(struct name_fetcher *fetcher);
 
 /** Requests a fetch that starts after this call, and returns its number. */
@@ -48,9 +54,11 @@ uint64_t name_fetcher_request(struct name_fetcher *fetcher, enum name_fetch_purp
 bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetch);
 
 /** Returns OK if a finished fetch, or a later one, has served its purpose. Errors: UNAVAILABLE. */
-MUST_CHECK enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch, enum name_fetch_purpose purpose, struct err *err);
+MUST_CHECK enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t fetch,
+                                                     enum name_fetch_purpose purpose, struct err *err);
 
-/** Fails with UNAVAILABLE if the node has no table, and the last fetch could not reach the directory's node. Otherwise leaves *err unchanged. */
+/** Fails with UNAVAILABLE if the node has no table, and the last fetch could not reach the directory's node. Otherwise
+ *  leaves *err unchanged. */
 MUST_CHECK enum mcomp_status name_fetcher_check_cut_off(struct name_fetcher *fetcher, struct err *err);
 
 /** Discards the table and the fetch in flight. Call it after a restore, while the restore gate is still closed. */

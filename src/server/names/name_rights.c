@@ -3,8 +3,9 @@
 
 #include <inttypes.h>
 
-/** Returns true if [from, to) is the unused rest of a page that the user has a region in. A Map covers whole pages, and a Watch reveals when they change, but
- *  neither returns those bytes. Other requests get no right to them: a client that places regions by itself may use them before the table knows. */
+/** Returns true if [from, to) is the unused rest of a page that the user has a region in. A Map covers whole pages, and
+ *  a Watch reveals when they change, but neither returns those bytes. Other requests get no right to them: a client
+ *  that places regions by itself may use them before the table knows. */
 static bool is_padding(const struct name_rights *check, uint64_t from, uint64_t to)
 {
     const struct wire_request *request = check->request;
@@ -17,7 +18,8 @@ static bool is_padding(const struct name_rights *check, uint64_t from, uint64_t 
            (to % PAGE_BYTES && name_table_get_access(check->table, user, to).to);
 }
 
-/** Returns the end of the run of addresses from `from` on that no granting region holds, but at most the end of that page. */
+/** Returns the end of the run of addresses from `from` on that no granting region holds, but at most the end of that
+ *  page. */
 static uint64_t find_end_of_gap(const struct name_table *table, uint64_t from)
 {
     uint64_t end = (from / PAGE_BYTES + 1) * PAGE_BYTES;
@@ -33,9 +35,13 @@ enum mcomp_status name_rights_deny_directory(const struct rights *rights, bool w
     char identity[IDENTITY_TEXT_BYTES];
     identity_text(&rights->identity, identity);
     if (!write)
-        return err_set(err, MCOMP_PERMISSION_DENIED, "%s may access the region directory only with plain reads and compares", identity);
-    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not change the region directory itself: to create, grow or drop regions with rights by name, upgrade "
-                   "this program", identity);
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "%s may access the region directory only with plain reads and compares", identity);
+    return err_set(
+        err, MCOMP_PERMISSION_DENIED,
+        "%s may not change the region directory itself: to create, grow or drop regions with rights by name, upgrade "
+        "this program",
+        identity);
 }
 
 /** Implements rights.check_by_name. */
@@ -58,11 +64,13 @@ static enum mcomp_status check_by_name(void *arg, bool write, uint64_t from, uin
     check->is_denied = from - check->node->base < check->node->size;
     check->write = write;
     check->address = from;
-    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64 ": that is not within a region that matches its %s", identity,
-                   write ? "write" : "read", from, to, write ? "names" : "names or read_names");
+    return err_set(err, MCOMP_PERMISSION_DENIED,
+                   "%s may not %s 0x%" PRIx64 "..0x%" PRIx64 ": that is not within a region that matches its %s",
+                   identity, write ? "write" : "read", from, to, write ? "names" : "names or read_names");
 }
 
-void name_rights_init(struct name_rights *check, const struct node *node, const struct rights *rights, const struct name_table *table)
+void name_rights_init(struct name_rights *check, const struct node *node, const struct rights *rights,
+                      const struct name_table *table)
 {
     *check = (struct name_rights){.rights = *rights, .node = node, .table = table};
     check->rights.check_by_name = check_by_name;
@@ -82,7 +90,8 @@ bool name_rights_could_write(const struct node *node, const struct rights *right
     struct name_rights check;
     struct err ignored;
     name_rights_init(&check, node, rights, name_fetcher_lock_table(node->names));
-    bool may = rights_check(&check.rights, false, from, to, &ignored) == MCOMP_OK && rights_check(&check.rights, true, from, to, &ignored) == MCOMP_OK;
+    bool may = rights_check(&check.rights, false, from, to, &ignored) == MCOMP_OK &&
+               rights_check(&check.rights, true, from, to, &ignored) == MCOMP_OK;
     name_fetcher_unlock_table(node->names);
     return may;
 }

@@ -37,21 +37,25 @@ void name_table_free(struct name_table *table)
     free(table);
 }
 
-struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user, uint64_t address)
+struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user,
+                                         uint64_t address)
 {
     if (!table || table->grant_count == 0)
         return (struct name_access){0};
-    const struct name_grant *grant = table->grant; /* binary search for the last grant that starts at or before the address */
+    /* binary search for the last grant that starts at or before the address */
+    const struct name_grant *grant = table->grant;
     for (size_t count = table->grant_count; count > 1; count -= count / 2)
         grant += grant[count / 2].from <= address ? count / 2 : 0;
     if (address < grant->from || address >= grant->to)
         return (struct name_access){0};
     bool may_write = patterns_match_stripped(&user->names, grant->name);
-    return may_write || patterns_match_stripped(&user->read_names, grant->name) ? (struct name_access){grant->from, grant->to, may_write}
-                                                                                : (struct name_access){0};
+    return may_write || patterns_match_stripped(&user->read_names, grant->name)
+               ? (struct name_access){grant->from, grant->to, may_write}
+               : (struct name_access){0};
 }
 
-uint64_t name_table_find_denied(const struct name_table *table, const struct config_user *user, bool write, uint64_t from, uint64_t to)
+uint64_t name_table_find_denied(const struct name_table *table, const struct config_user *user, bool write,
+                                uint64_t from, uint64_t to)
 {
     while (from < to) {
         const struct name_access access = name_table_get_access(table, user, from);
@@ -82,6 +86,10 @@ static int compare_slot(const void *slot, const void *region)
 const struct listed_region *name_table_find_successor(const struct name_table *table, const struct region_entry *old)
 {
     const struct region_listing *listing = &table->listing;
-    const struct listed_region *now = listing->count ? bsearch(&old->slot, listing->region, listing->count, sizeof *now, compare_slot) : NULL;
-    return now && now->entry.state == REGION_IN_USE && region_is_same(&now->entry.info, &old->info) && now->entry.info.bytes >= old->info.bytes ? now : NULL;
+    const struct listed_region *now =
+        listing->count ? bsearch(&old->slot, listing->region, listing->count, sizeof *now, compare_slot) : NULL;
+    return now && now->entry.state == REGION_IN_USE && region_is_same(&now->entry.info, &old->info) &&
+                   now->entry.info.bytes >= old->info.bytes
+               ? now
+               : NULL;
 }

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A name table: the directory entries of one node's memory, indexed by address. Immutable, so all functions are thread-safe.
+/** A name table: the directory entries of one node's memory, indexed by address. Immutable, so all functions are
+ *  thread-safe.
  *
- *  Nothing is precomputed for a user or a connection. A check finds the region at an address, and matches its name against the user's patterns. */
+ *  Nothing is precomputed for a user or a connection. A check finds the region at an address, and matches its name
+ *  against the user's patterns. */
 #ifndef SERVER_NAMES_NAME_TABLE_H
 #define SERVER_NAMES_NAME_TABLE_H
 
@@ -17,7 +19,7 @@ struct name_grant {
 struct name_table {
     struct region_listing listing; /* owned; its version is 0 if the directory's node is too old to send one */
     size_t grant_count;
-    struct name_grant grant[];     /* sorted by address, and disjoint */
+    struct name_grant grant[]; /* sorted by address, and disjoint */
 };
 
 /** What a user's patterns allow in one region. The user may read [from, to), which is empty if they allow nothing. */
@@ -36,15 +38,19 @@ struct name_table *name_table_create(struct region_listing *listing);
 void name_table_free(struct name_table *table); /* NULL is allowed */
 
 /** Returns the user's access to the region at `address`. `table` may be NULL. */
-struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user, uint64_t address);
+struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user,
+                                         uint64_t address);
 
-/** Returns the first address in [from, to) to which the user's patterns do not give this access, or `to`. `table` may be NULL. */
-uint64_t name_table_find_denied(const struct name_table *table, const struct config_user *user, bool write, uint64_t from, uint64_t to);
+/** Returns the first address in [from, to) to which the user's patterns do not give this access, or `to`. `table` may
+ *  be NULL. */
+uint64_t name_table_find_denied(const struct name_table *table, const struct config_user *user, bool write,
+                                uint64_t from, uint64_t to);
 
 /** Returns a region that overlaps [from, to), preferably one that is in use, or NULL. Takes linear time. */
 const struct listed_region *name_table_find_region(const struct name_table *table, uint64_t from, uint64_t to);
 
-/** Returns the entry of a region from an older table, if it is still in use under the same name and at the same address, and is not shorter. Else NULL. */
+/** Returns the entry of a region from an older table, if it is still in use under the same name and at the same
+ *  address, and is not shorter. Else NULL. */
 const struct listed_region *name_table_find_successor(const struct name_table *table, const struct region_entry *old);
 
 #endif

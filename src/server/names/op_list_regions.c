@@ -17,17 +17,19 @@ enum mcomp_status check_list_regions(const struct node *node, const struct wire_
     if (!node->names)
         return err_set(err, MCOMP_UNIMPLEMENTED, "a grid without a section security has no rights by name");
     if (list->node >= GRID_NODES_MAX || (list->cached && list->node != node->number))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "node %" PRIu32 " has no list of the regions of node %" PRIu32, node->number, list->node);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "node %" PRIu32 " has no list of the regions of node %" PRIu32,
+                       node->number, list->node);
     if (!list->cached && node->number != node->config->nodes - 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the region directory is on node %" PRIu32 ": ask that node", node->config->nodes - 1);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the region directory is on node %" PRIu32 ": ask that node",
+                       node->config->nodes - 1);
     return MCOMP_OK;
 }
 
 /* ---- the reply ---- */
 
 /** Fills in the page of `listing` that the request asks for. Returns false if out of memory. */
-static bool build_result(const struct executor *executor, const Mcomp__V1__ListRegions *list, const struct region_listing *listing,
-                         Mcomp__V1__ListRegionsResult *result)
+static bool build_result(const struct executor *executor, const Mcomp__V1__ListRegions *list,
+                         const struct region_listing *listing, Mcomp__V1__ListRegionsResult *result)
 {
     size_t most = executor->node->max_message / LISTED_BYTES + 1;
     result->version = listing->version;
@@ -55,19 +57,23 @@ static bool build_result(const struct executor *executor, const Mcomp__V1__ListR
     return result->regions;
 }
 
-static enum execute_result put_result(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__ListRegionsResult *result)
+static enum execute_result put_result(const struct node *node, const struct wire_request *request, struct reply *reply,
+                                      Mcomp__V1__ListRegionsResult *result)
 {
-    const char *problem = result->n_regions ? reply->grow(reply, REPLY_SMALL_BYTES + result->n_regions * LISTED_BYTES) : NULL;
+    const char *problem =
+        result->n_regions ? reply->grow(reply, REPLY_SMALL_BYTES + result->n_regions * LISTED_BYTES) : NULL;
     return problem ? reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, problem)
                    : reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_REGIONS, result);
 }
 
-static enum execute_result list_own_table(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+static enum execute_result list_own_table(const struct executor *executor, const struct wire_request *request,
+                                          struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__ListRegionsResult result = MCOMP__V1__LIST_REGIONS_RESULT__INIT;
     const struct name_table *table = name_fetcher_lock_table(node->names);
-    bool exists = table && table->listing.version, is_built = exists && build_result(executor, request->full->list_regions, &table->listing, &result);
+    bool exists = table && table->listing.version,
+         is_built = exists && build_result(executor, request->full->list_regions, &table->listing, &result);
     name_fetcher_unlock_table(node->names);
     if (!exists)
         return reply_fail(node, request, reply, MCOMP_NOT_FOUND, "the node has no name table");
@@ -82,8 +88,8 @@ static uint64_t mix(uint64_t hash, uint64_t word)
     return hash ^ hash >> 32;
 }
 
-/** Returns a number that changes with each write to the directory, even one that bypasses its generation, and with each reload and restore. Call it before
- *  reading what it stands for. */
+/** Returns a number that changes with each write to the directory, even one that bypasses its generation, and with each
+ *  reload and restore. Call it before reading what it stands for. */
 static uint64_t hash_change_counters(const struct node *node)
 {
     uint64_t writes = 0;
@@ -96,7 +102,8 @@ static bool matches_any_user(const struct config *config, const char *region_nam
 {
     const char *name = patterns_strip_prefix(region_name);
     for (size_t i = 0; name && i < config->users; i++) {
-        if (patterns_match_stripped(&config->user[i].names, name) || patterns_match_stripped(&config->user[i].read_names, name))
+        if (patterns_match_stripped(&config->user[i].names, name) ||
+            patterns_match_stripped(&config->user[i].read_names, name))
             return true;
     }
     return false;
@@ -104,25 +111,31 @@ static bool matches_any_user(const struct config *config, const char *region_nam
 
 static int compare_addresses(const void *a, const void *b)
 {
-    uint64_t left = ((const struct listed_region *)a)->entry.info.address, right = ((const struct listed_region *)b)->entry.info.address;
+    uint64_t left = ((const struct listed_region *)a)->entry.info.address,
+             right = ((const struct listed_region *)b)->entry.info.address;
     return left < right ? -1 : left > right;
 }
 
 static int compare_slots(const void *a, const void *b)
 {
-    uint32_t left = ((const struct listed_region *)a)->entry.slot, right = ((const struct listed_region *)b)->entry.slot;
+    uint32_t left = ((const struct listed_region *)a)->entry.slot,
+             right = ((const struct listed_region *)b)->entry.slot;
     return left < right ? -1 : left > right;
 }
 
-/** Decodes the slots, which are stored last one first. Leaves out the damaged ones, and those that reach into the directory. */
-static void decode_entries(const struct region_directory *directory, const uint8_t *slots, struct region_listing *listing)
+/** Decodes the slots, which are stored last one first. Leaves out the damaged ones, and those that reach into the
+ *  directory. */
+static void decode_entries(const struct region_directory *directory, const uint8_t *slots,
+                           struct region_listing *listing)
 {
     struct err ignored;
     for (uint32_t slot = 0, used = directory->header.used; slot < used; slot++) {
         struct region_entry *entry = &listing->region[listing->count].entry;
         entry->slot = slot;
-        listing->count += region_entry_decode(slots + (size_t)(used - 1 - slot) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, &ignored) ==
-                              MCOMP_OK && entry->state != REGION_FREE && (!entry->is_extended || entry->info.address >= directory->grid_bytes);
+        listing->count += region_entry_decode(slots + (size_t)(used - 1 - slot) * REGION_ENTRY_BYTES,
+                                              region_directory_start(directory), entry, &ignored) == MCOMP_OK &&
+                          entry->state != REGION_FREE &&
+                          (!entry->is_extended || entry->info.address >= directory->grid_bytes);
     }
 }
 
@@ -136,23 +149,28 @@ static void select_entries(struct region_listing *listing, uint64_t from, uint64
     for (size_t i = 0; i < listing->count; i++) {
         const struct region_entry entry = listing->region[i].entry;
         uint64_t end = entry.info.address + entry.info.bytes;
-        bool overlaps = entry.info.address < covered || (i + 1 < listing->count && listing->region[i + 1].entry.info.address < end);
+        bool overlaps =
+            entry.info.address < covered || (i + 1 < listing->count && listing->region[i + 1].entry.info.address < end);
         covered = end > covered ? end : covered;
         if (entry.info.address < to && from < end)
-            listing->region[count++] = (struct listed_region){entry, entry.state == REGION_IN_USE && !entry.is_suspect && !overlaps &&
-                                                                         matches_any_user(config, entry.info.name)};
+            listing->region[count++] =
+                (struct listed_region){entry, entry.state == REGION_IN_USE && !entry.is_suspect && !overlaps &&
+                                                  matches_any_user(config, entry.info.name)};
     }
     listing->count = count;
     qsort(listing->region, count, sizeof *listing->region, compare_slots);
     rights_release_config(config);
 }
 
-/** Reads the listing, which the caller frees. A missing or damaged header makes it empty. The header is read even if nothing was written, because a change that
- *  is only prepared here may already count as committed. Returns UNDONE if out of memory, and BUSY if the directory has changed meanwhile. */
-static enum segment_outcome read_listing(const struct node *node, const Mcomp__V1__ListRegions *list, struct region_listing *listing)
+/** Reads the listing, which the caller frees. A missing or damaged header makes it empty. The header is read even if
+ *  nothing was written, because a change that is only prepared here may already count as committed. Returns UNDONE if
+ *  out of memory, and BUSY if the directory has changed meanwhile. */
+static enum segment_outcome read_listing(const struct node *node, const Mcomp__V1__ListRegions *list,
+                                         struct region_listing *listing)
 {
     struct region_directory directory = {.grid_bytes = config_grid_bytes(node->config)};
-    uint64_t header_offset = region_header_address(directory.grid_bytes) - node->base, counters = hash_change_counters(node);
+    uint64_t header_offset = region_header_address(directory.grid_bytes) - node->base,
+             counters = hash_change_counters(node);
     uint8_t header[REGION_HEADER_BYTES];
     struct err ignored;
     enum segment_outcome outcome = segment_read(node->segment, header_offset, sizeof header, header, true);
@@ -160,13 +178,16 @@ static enum segment_outcome read_listing(const struct node *node, const Mcomp__V
         return outcome;
     if (region_header_decode(header, node->size, &directory.header, &ignored) != MCOMP_OK)
         directory.header = (struct region_header){0};
-    *listing = (struct region_listing){.version = mix(counters, directory.header.generation) | 1, .directory_slots = directory.header.slots};
+    *listing = (struct region_listing){.version = mix(counters, directory.header.generation) | 1,
+                                       .directory_slots = directory.header.slots};
     if (listing->version == list->known_version || directory.header.used == 0)
         return SEGMENT_DONE;
     size_t slot_bytes = (size_t)directory.header.used * REGION_ENTRY_BYTES;
     uint8_t *slots = malloc(slot_bytes + sizeof header);
     listing->region = malloc(directory.header.used * sizeof *listing->region);
-    outcome = slots && listing->region ? segment_read(node->segment, header_offset - slot_bytes, slot_bytes + sizeof header, slots, true) : SEGMENT_UNDONE;
+    outcome = slots && listing->region
+                  ? segment_read(node->segment, header_offset - slot_bytes, slot_bytes + sizeof header, slots, true)
+                  : SEGMENT_UNDONE;
     if (outcome == SEGMENT_DONE && memcmp(slots + slot_bytes, header, sizeof header) != 0)
         outcome = SEGMENT_BUSY;
     if (outcome == SEGMENT_DONE) {
@@ -177,7 +198,8 @@ static enum segment_outcome read_listing(const struct node *node, const Mcomp__V
     return outcome;
 }
 
-static enum execute_result list_directory(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+static enum execute_result list_directory(const struct executor *executor, const struct wire_request *request,
+                                          struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__ListRegionsResult result = MCOMP__V1__LIST_REGIONS_RESULT__INIT;
@@ -191,25 +213,30 @@ static enum execute_result list_directory(const struct executor *executor, const
     if (outcome != SEGMENT_DONE)
         return outcome == SEGMENT_UNDONE ? reply_fail_memory(node, request, reply) : reply_defer(reply, outcome);
     if (node->journal)
-        reply->position = segment_journal_required_position(node->segment, node->size - directory_bytes_for(node->size), directory_bytes_for(node->size));
+        reply->position = segment_journal_required_position(node->segment, node->size - directory_bytes_for(node->size),
+                                                            directory_bytes_for(node->size));
     return put_result(node, request, reply, &result);
 }
 
-enum execute_result run_list_regions(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_list_regions(const struct executor *executor, const struct wire_request *request,
+                                     struct reply *reply)
 {
     const struct node *node = executor->node;
     struct err err;
-    /* An operator needs to know before a recovery whether this node has a table. Users who may restore are trusted with all names. */
+    /* An operator needs to know before a recovery whether this node has a table. Users who may restore are trusted with
+     * all names. */
     enum privilege needed = request->full->list_regions->cached ? MAY_RESTORE : MAY_BE_NODE;
     if (rights_check_privilege(reply->caller->held_rights, needed, "list the regions of a node", &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     reply->position = 0;
     if (request->full->list_regions->cached)
         return list_own_table(executor, request, reply);
-    /* Other requests get UNAVAILABLE from a closed gate. This caller must tell a restore from a node that it cannot reach. */
+    /* Other requests get UNAVAILABLE from a closed gate. This caller must tell a restore from a node that it cannot
+     * reach. */
     uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
     if (!ticket)
-        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION, "the node has lost its memory, or is being restored");
+        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION,
+                          "the node has lost its memory, or is being restored");
     enum execute_result executed = list_directory(executor, request, reply);
     restore_gate_leave(node->gate, executor->writer, ticket);
     return executed;

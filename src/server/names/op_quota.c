@@ -64,7 +64,8 @@ static int compare_users(const void *a, const void *b)
 static bool add_users(struct quota_report *report, const char *only, bool needs_patterns, const char *after)
 {
     const struct config *config = report->config;
-    const struct config_user **users = arena_alloc(report->arena, (config->users + 1) * sizeof(const struct config_user *));
+    const struct config_user **users =
+        arena_alloc(report->arena, (config->users + 1) * sizeof(const struct config_user *));
     Mcomp__V1__QuotaResult *result = &report->result;
     size_t count = 0, bytes = 0;
     result->users = arena_alloc(report->arena, (config->users + 1) * sizeof(Mcomp__V1__UserQuota *));
@@ -72,7 +73,8 @@ static bool add_users(struct quota_report *report, const char *only, bool needs_
         return false;
     for (size_t i = 0; i < config->users; i++) {
         const struct config_user *user = &config->user[i];
-        if ((!*only || strcmp(user->name, only) == 0) && (!needs_patterns || user->names.count || user->read_names.count) && strcmp(user->name, after) > 0)
+        if ((!*only || strcmp(user->name, only) == 0) &&
+            (!needs_patterns || user->names.count || user->read_names.count) && strcmp(user->name, after) > 0)
             users[count++] = user;
     }
     qsort(users, count, sizeof(const struct config_user *), compare_users);
@@ -87,7 +89,8 @@ static bool add_users(struct quota_report *report, const char *only, bool needs_
     return true;
 }
 
-/** Adds a warning for each region that a user reaches by range, although it belongs to another. Returns false if out of memory. */
+/** Adds a warning for each region that a user reaches by range, although it belongs to another. Returns false if out of
+ *  memory. */
 static bool add_warnings(struct quota_report *report)
 {
     Mcomp__V1__QuotaResult *result = &report->result;
@@ -96,22 +99,26 @@ static bool add_warnings(struct quota_report *report)
         const struct region_entry *entry = &report->directory->entries[i];
         const struct config_user *owner, *stranger;
         if (entry->state != REGION_IN_USE ||
-            !region_rules_find_exposure(report->config, config_total_bytes(report->node->config), &entry->info, &owner, &stranger))
+            !region_rules_find_exposure(report->config, config_total_bytes(report->node->config), &entry->info, &owner,
+                                        &stranger))
             continue;
         char *text = result->warnings[result->n_warnings++] = arena_alloc(report->arena, WARNING_BYTES);
         if (!text)
             return false;
-        snprintf(text, WARNING_BYTES, "region %s of user %s is in a range of user %s", entry->info.name, owner->name, stranger->name);
+        snprintf(text, WARNING_BYTES, "region %s of user %s is in a range of user %s", entry->info.name, owner->name,
+                 stranger->name);
     }
     return result->warnings != NULL;
 }
 
-static enum execute_result put_report(struct quota_report *report, const struct wire_request *request, struct reply *reply)
+static enum execute_result put_report(struct quota_report *report, const struct wire_request *request,
+                                      struct reply *reply)
 {
     const Mcomp__V1__QuotaQuery *query = request->full->quotas;
     bool may_monitor = reply->caller->may_monitor;
     const char *only = may_monitor ? query->user : reply->caller->held_rights->identity.name;
-    if (!add_users(report, only, !*query->user, query->after) || (may_monitor && !*query->after && !add_warnings(report)))
+    if (!add_users(report, only, !*query->user, query->after) ||
+        (may_monitor && !*query->after && !add_warnings(report)))
         return reply_fail_memory(report->node, request, reply);
     uint64_t bytes = REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&report->result.base);
     const char *refusal = bytes > (uint64_t)(reply->limit - reply->at) ? reply->grow(reply, bytes) : NULL;
@@ -121,14 +128,18 @@ static enum execute_result put_report(struct quota_report *report, const struct 
 }
 
 /** The right is checked first, so that only those who have it learn which users exist. */
-static enum mcomp_status check_user(const struct config *config, const struct rights *rights, const char *name, struct err *err)
+static enum mcomp_status check_user(const struct config *config, const struct rights *rights, const char *name,
+                                    struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     if (!*name)
         return MCOMP_OK;
-    if (rights && strcmp(name, rights->identity.name) != 0 && rights_check_privilege(rights, MAY_MONITOR, "see other users' quotas", err) != MCOMP_OK)
+    if (rights && strcmp(name, rights->identity.name) != 0 &&
+        rights_check_privilege(rights, MAY_MONITOR, "see other users' quotas", err) != MCOMP_OK)
         return err->code;
-    return config_user_find(config, name) ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, "mcomp.cfg has no user %s", text_quote(name, quoted));
+    return config_user_find(config, name)
+               ? MCOMP_OK
+               : err_set(err, MCOMP_NOT_FOUND, "mcomp.cfg has no user %s", text_quote(name, quoted));
 }
 
 enum execute_result run_quotas(const struct executor *executor, const struct wire_request *request, struct reply *reply)
@@ -136,7 +147,10 @@ enum execute_result run_quotas(const struct executor *executor, const struct wir
     const struct node *node = executor->node;
     struct region_directory directory = {0};
     const struct config *config = rights_acquire_config();
-    struct quota_report report = {.node = node, .config = config ? config : node->config, .directory = &directory, .arena = executor->arena,
+    struct quota_report report = {.node = node,
+                                  .config = config ? config : node->config,
+                                  .directory = &directory,
+                                  .arena = executor->arena,
                                   .result = MCOMP__V1__QUOTA_RESULT__INIT};
     struct err err;
     enum mcomp_status status = check_user(report.config, reply->caller->held_rights, request->full->quotas->user, &err);
@@ -148,7 +162,8 @@ enum execute_result run_quotas(const struct executor *executor, const struct wir
         status = local_directory_read(&directory, node, &err);
         status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* nothing is used yet */
     }
-    enum execute_result executed = status == MCOMP_OK ? put_report(&report, request, reply) : reply_fail(node, request, reply, status, err.text);
+    enum execute_result executed =
+        status == MCOMP_OK ? put_report(&report, request, reply) : reply_fail(node, request, reply, status, err.text);
     region_directory_free(&directory);
     rights_release_config(config);
     return executed;

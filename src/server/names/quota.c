@@ -42,31 +42,41 @@ static uint64_t bytes_left(const struct config_user *user, struct quota_usage us
     return usage.bytes < user->quota ? (user->quota - usage.bytes) & PAGE_MASK : 0;
 }
 
-uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count, const struct region_directory *directory, const char *region_name)
+uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count,
+                              const struct region_directory *directory, const char *region_name)
 {
     uint64_t least = UINT64_MAX;
     for (size_t i = 0; i < user_count; i++) {
-        uint64_t left = patterns_match(&users[i].names, region_name) ? bytes_left(&users[i], quota_get_usage(&users[i], directory)) : UINT64_MAX;
+        uint64_t left = patterns_match(&users[i].names, region_name)
+                            ? bytes_left(&users[i], quota_get_usage(&users[i], directory))
+                            : UINT64_MAX;
         least = left < least ? left : least;
     }
     return least;
 }
 
-static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory, struct quota_usage more, struct err *err)
+static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory,
+                                    struct quota_usage more, struct err *err)
 {
     char used[UNITS_TEXT_BYTES], quota[UNITS_TEXT_BYTES], needed[UNITS_TEXT_BYTES];
     const struct quota_usage usage = quota_get_usage(user, directory);
     if (more.names > 0 && (uint64_t)usage.names + more.names > user->max_names)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32 "%s: drop something, or raise "
-                       "`max_names` in mcomp.cfg", user->name, usage.names, user->max_names, more.names > 1 ? ", but each part needs one" : "");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                       "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32
+                       "%s: drop something, or raise "
+                       "`max_names` in mcomp.cfg",
+                       user->name, usage.names, user->max_names, more.names > 1 ? ", but each part needs one" : "");
     if (quota_round_up(more.bytes) > bytes_left(user, usage))
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "user %s uses %s of its quota of %s, and needs %s more: drop something, or raise `quota` in mcomp.cfg",
-                       user->name, units_format_bytes(usage.bytes, used), units_format_bytes(user->quota, quota),
-                       units_format_bytes(quota_round_up(more.bytes), needed));
+        return err_set(
+            err, MCOMP_RESOURCE_EXHAUSTED,
+            "user %s uses %s of its quota of %s, and needs %s more: drop something, or raise `quota` in mcomp.cfg",
+            user->name, units_format_bytes(usage.bytes, used), units_format_bytes(user->quota, quota),
+            units_format_bytes(quota_round_up(more.bytes), needed));
     return MCOMP_OK;
 }
 
-enum mcomp_status quota_check(const struct config_user *users, size_t user_count, const struct region_directory *directory, const char *region_name,
+enum mcomp_status quota_check(const struct config_user *users, size_t user_count,
+                              const struct region_directory *directory, const char *region_name,
                               struct quota_usage more, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Computes how much of their quotas users have used. No I/O; all functions are thread-safe.
  *
- *  Usage is summed from the directory each time, so there is no counter that could drift. A check holds if the change is then written under a compare of that
- *  directory's header. A region counts for each user whose `names` match it, also while it is dropped but not yet zeroed. */
+ *  Usage is summed from the directory each time, so there is no counter that could drift. A check holds if the change
+ *  is then written under a compare of that directory's header. A region counts for each user whose `names` match it,
+ *  also while it is dropped but not yet zeroed. */
 #ifndef SERVER_NAMES_QUOTA_H
 #define SERVER_NAMES_QUOTA_H
 
@@ -23,11 +24,13 @@ struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count);
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory);
 
 /** Returns how many more bytes regions of this name may take, in whole pages, or UINT64_MAX if no quota limits them. */
-uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count, const struct region_directory *directory, const char *region_name);
+uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count,
+                              const struct region_directory *directory, const char *region_name);
 
-/** Checks that `more` fits into the quotas of all users whose `names` match the region. Asking for 0 bytes or 0 names always passes that limit.
- *  Errors: RESOURCE_EXHAUSTED; the message names the user, the setting and its use. */
-MUST_CHECK enum mcomp_status quota_check(const struct config_user *users, size_t user_count, const struct region_directory *directory,
-                                         const char *region_name, struct quota_usage more, struct err *err);
+/** Checks that `more` fits into the quotas of all users whose `names` match the region. Asking for 0 bytes or 0 names
+ *  always passes that limit. Errors: RESOURCE_EXHAUSTED; the message names the user, the setting and its use. */
+MUST_CHECK enum mcomp_status quota_check(const struct config_user *users, size_t user_count,
+                                         const struct region_directory *directory, const char *region_name,
+                                         struct quota_usage more, struct err *err);
 
 #endif

@@ -23,7 +23,8 @@ static void put_directory(FILE *out, const struct region_directory *directory)
     fprintf(out, "mcomp_directory_entries %" PRIu32 "\n", directory->header.slots);
     put_header(out, "mcomp_directory_used_entries", "Entries of the region directory that are in use.");
     fprintf(out, "mcomp_directory_used_entries %zu\n", directory->count);
-    put_header(out, "mcomp_directory_suspect_entries", "Regions that grant no rights by name, because a recovery could not verify whose data they hold.");
+    put_header(out, "mcomp_directory_suspect_entries",
+               "Regions that grant no rights by name, because a recovery could not verify whose data they hold.");
     fprintf(out, "mcomp_directory_suspect_entries %zu\n", suspect);
 }
 

@@ -7,7 +7,8 @@
 
 #include "core/regions/directory.h"
 
-/** Writes the metrics for a copy of the directory. Holds no lock while it computes and writes, so it delays no request. Thread-safe. */
+/** Writes the metrics for a copy of the directory. Holds no lock while it computes and writes, so it delays no request.
+ *  Thread-safe. */
 void quota_metrics_put(FILE *out, const struct region_directory *directory);
 
 #endif

@@ -11,9 +11,9 @@
 #include "core/structures/dict_layout.h"
 #include "server/names/quota.h"
 
-#define QUOTA_DIVISOR 16u                          /* a structure's default length is at most this fraction of its quota, ... */
+#define QUOTA_DIVISOR 16u /* a structure's default length is at most this fraction of its quota, ... */
 #define DEFAULT_BYTES_MIN (4u * DICT_BLOCK_BYTES) /* ... but large enough to be used */
-#define PROBE_TIMEOUT_DIVISOR 16u                  /* the query for a node's version may take this fraction of a request's timeout */
+#define PROBE_TIMEOUT_DIVISOR 16u /* the query for a node's version may take this fraction of a request's timeout */
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
 enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
@@ -27,11 +27,11 @@ struct change {
     struct region_policy policy;
     struct region_call call;
     struct region_spans excluded;
-    uint64_t generation;         /* of the directory at the last admission; 0 before the first */
+    uint64_t generation; /* of the directory at the last admission; 0 before the first */
     enum shortage shortage;
-    bool overflows;              /* other users' ranges are no longer avoided */
-    bool may_overflow;           /* the last admission excluded such ranges, and the region could use them */
-    struct region_entry old;     /* the region before it grows */
+    bool overflows;                 /* other users' ranges are no longer avoided */
+    bool may_overflow;              /* the last admission excluded such ranges, and the region could use them */
+    struct region_entry old;        /* the region before it grows */
     bool is_probed[GRID_NODES_MAX]; /* the node was asked for its version */
 };
 
@@ -47,22 +47,29 @@ static bool lacks_room(const struct change *change, enum mcomp_status status)
 }
 
 /* ---- rolling upgrades ----
- * Servers before 0.4 give other nodes no access to their memory. They know no patterns either, so until they are upgraded, the client does the work itself. */
+ * Servers before 0.4 give other nodes no access to their memory. They know no patterns either, so until they are
+ * upgraded, the client does the work itself. */
 
 static enum mcomp_status report_old_node(uint32_t node, struct err *err)
 {
     return err_set(err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs an older version: upgrade the servers first", node);
 }
 
-/** Checks the nodes of a region before it is dropped, since the client could not take over afterwards. A node that does not respond in time passes. */
-static enum mcomp_status check_node_versions(struct change *change, const struct mcomp_region_info *info, struct err *err)
+/** Checks the nodes of a region before it is dropped, since the client could not take over afterwards. A node that does
+ *  not respond in time passes. */
+static enum mcomp_status check_node_versions(struct change *change, const struct mcomp_region_info *info,
+                                             struct err *err)
 {
     struct mcomp_error ignored;
-    const struct region_call call = {.grid = change->call.grid, .timeout_ms = 1 + change->call.timeout_ms / PROBE_TIMEOUT_DIVISOR, .error = &ignored};
+    const struct region_call call = {.grid = change->call.grid,
+                                     .timeout_ms = 1 + change->call.timeout_ms / PROBE_TIMEOUT_DIVISOR,
+                                     .error = &ignored};
     uint64_t segment = mcomp_segment_size(call.grid), end = info->address + info->bytes;
-    for (uint32_t node = (uint32_t)(info->address / segment); node + 1 < change->config->nodes && node * segment < end; node++) {
+    for (uint32_t node = (uint32_t)(info->address / segment); node + 1 < change->config->nodes && node * segment < end;
+         node++) {
         bool is_current;
-        if (!change->is_probed[node] && region_query_migration_support(&call, node, &is_current) == MCOMP_OK && !is_current)
+        if (!change->is_probed[node] && region_query_migration_support(&call, node, &is_current) == MCOMP_OK &&
+            !is_current)
             return report_old_node(node, err);
         change->is_probed[node] = true;
     }
@@ -76,24 +83,29 @@ static enum mcomp_status check_settings(const struct change *change, struct err 
     const struct config *current = rights_acquire_config();
     bool is_same = current == change->config;
     rights_release_config(current);
-    return is_same ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "mcomp.cfg was reloaded before the region was changed: try again");
+    return is_same ? MCOMP_OK
+                   : err_set(err, MCOMP_UNAVAILABLE, "mcomp.cfg was reloaded before the region was changed: try again");
 }
 
 static enum mcomp_status check_progress(void *arg, uint64_t address, uint64_t bytes, struct err *err)
 {
     const struct change *change = arg;
     enum mcomp_status status = change->runner->check_progress(change->runner->arg, address, bytes, err);
-    bool needs_rights = change->request && change->request->op != WIRE_OP_DROP_REGION; /* zeroing what is dropped needs none */
+    /* zeroing what is dropped needs none */
+    bool needs_rights = change->request && change->request->op != WIRE_OP_DROP_REGION;
     return status == MCOMP_OK && needs_rights ? check_settings(change, err) : status;
 }
 
-static enum mcomp_status check_quotas(struct change *change, const struct region_directory *directory, const struct region_entry *old,
-                                      const struct region_entry *changed, struct err *err)
+static enum mcomp_status check_quotas(struct change *change, const struct region_directory *directory,
+                                      const struct region_entry *old, const struct region_entry *changed,
+                                      struct err *err)
 {
-    const struct quota_usage more = old ? (struct quota_usage){.bytes = quota_round_up(changed->info.bytes) - quota_round_up(old->info.bytes)}
-                                        : quota_count_new_regions(changed->info.bytes, change->request->parts ? change->request->parts : 1);
+    const struct quota_usage more =
+        old ? (struct quota_usage){.bytes = quota_round_up(changed->info.bytes) - quota_round_up(old->info.bytes)}
+            : quota_count_new_regions(changed->info.bytes, change->request->parts ? change->request->parts : 1);
     change->shortage = LACKS_QUOTA;
-    if (change->grant.rights->user && quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
+    if (change->grant.rights->user &&
+        quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
     change->shortage = LACKS_SLOT;
     if (!old && region_rules_check_slot(change->grant.rights, directory->header.slots, changed->slot, err) != MCOMP_OK)
@@ -117,7 +129,8 @@ static bool could_migrate(const struct change *change, const struct region_direc
 }
 
 /** Lists the memory that the region must not gain in change->excluded. */
-static void list_excluded(struct change *change, const struct region_directory *directory, const struct region_entry *old)
+static void list_excluded(struct change *change, const struct region_directory *directory,
+                          const struct region_entry *old)
 {
     change->excluded.count = 0;
     region_rules_add_private_pages(&change->excluded, change->config, directory, old);
@@ -125,11 +138,12 @@ static void list_excluded(struct change *change, const struct region_directory *
     size_t required = change->excluded.count;
     if (!change->overflows)
         region_rules_add_foreign_ranges(&change->excluded, &change->grant, old);
-    change->may_overflow = change->excluded.count > required && (!change->grant.is_private || change->grant.basis == REGION_BY_RANGE);
+    change->may_overflow =
+        change->excluded.count > required && (!change->grant.is_private || change->grant.basis == REGION_BY_RANGE);
 }
 
-static enum mcomp_status admit(void *arg, const struct region_directory *directory, const struct region_entry *old, const struct region_entry *changed,
-                               struct region_limits *limits, struct err *err)
+static enum mcomp_status admit(void *arg, const struct region_directory *directory, const struct region_entry *old,
+                               const struct region_entry *changed, struct region_limits *limits, struct err *err)
 {
     struct change *change = arg;
     if (change->generation && change->generation != directory->header.generation)
@@ -138,7 +152,8 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
     if (changed && !old && region_is_placeholder(changed)) { /* it holds no data, and counts for nobody */
         change->excluded.count = 0;
         region_rules_add_private_pages(&change->excluded, change->config, directory, NULL);
-    } else if (check_settings(change, err) != MCOMP_OK || region_rules_check_entry(&change->grant, directory, old, changed, err) != MCOMP_OK ||
+    } else if (check_settings(change, err) != MCOMP_OK ||
+               region_rules_check_entry(&change->grant, directory, old, changed, err) != MCOMP_OK ||
                (changed && check_quotas(change, directory, old, changed, err) != MCOMP_OK)) {
         return err->code;
     } else if (changed) {
@@ -146,7 +161,8 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
         change->may_overflow = change->may_overflow && !(old && could_migrate(change, directory, changed->info.bytes));
         limits->whole_pages = change->grant.is_private;
     }
-    if (old && !changed && !config_has_patterns(change->config) && check_node_versions(change, &old->info, err) != MCOMP_OK)
+    if (old && !changed && !config_has_patterns(change->config) &&
+        check_node_versions(change, &old->info, err) != MCOMP_OK)
         return err->code;
     if (old && strcmp(old->info.name, change->grant.name) == 0)
         change->old = *old;
@@ -160,12 +176,18 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
 static enum mcomp_status create_plain(struct change *change, const struct mcomp_region_info *first)
 {
     const struct region_request *request = change->request;
-    struct mcomp_region_options options = {.alignment = request->alignment, .on_node = request->node_plus_one != 0, .node = request->node_plus_one - 1,
-                                           .in_place = request->in_place, .at = request->address, .type = request->type[0] ? request->type : NULL,
-                                           .shape = request->shape, .dimensions = request->dimensions};
+    struct mcomp_region_options options = {.alignment = request->alignment,
+                                           .on_node = request->node_plus_one != 0,
+                                           .node = request->node_plus_one - 1,
+                                           .in_place = request->in_place,
+                                           .at = request->address,
+                                           .type = request->type[0] ? request->type : NULL,
+                                           .shape = request->shape,
+                                           .dimensions = request->dimensions};
     if (change->grant.is_private && !request->in_place && options.alignment < REGION_PAGE_BYTES)
         options.alignment = REGION_PAGE_BYTES;
-    return region_create_for_user(&change->call, &request->key, request->length, &options, first, &change->result->entry);
+    return region_create_for_user(&change->call, &request->key, request->length, &options, first,
+                                  &change->result->entry);
 }
 
 /** Returns the most that a structure gets by default under the quotas that it counts for. */
@@ -181,12 +203,15 @@ static uint64_t default_length_max(const struct change *change)
 }
 
 /** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. */
-static enum mcomp_status choose_default_length(struct change *change, const struct region_directory *directory, uint32_t node, uint64_t *bytes)
+static enum mcomp_status choose_default_length(struct change *change, const struct region_directory *directory,
+                                               uint32_t node, uint64_t *bytes)
 {
     list_excluded(change, directory, NULL);
-    uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded), most = default_length_max(change);
+    uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded),
+             most = default_length_max(change);
     uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
-    uint64_t small = dict_small_length(expected, strncmp(change->grant.name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0);
+    uint64_t small = dict_small_length(
+        expected, strncmp(change->grant.name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0);
     bool is_supported;
     *bytes = expected;
     change->result->expected_bytes = 0;
@@ -202,8 +227,8 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     return status;
 }
 
-/** A part that gets its whole default length is aligned so that it can grow in place. Private parts leave no such gaps if they can migrate, since no quota
- *  would count them. */
+/** A part that gets its whole default length is aligned so that it can grow in place. Private parts leave no such gaps
+ *  if they can migrate, since no quota would count them. */
 static uint64_t choose_alignment(const struct change *change, uint64_t bytes)
 {
     uint64_t alignment = REGION_PART_ALIGNMENT;
@@ -214,7 +239,8 @@ static uint64_t choose_alignment(const struct change *change, uint64_t bytes)
     return alignment;
 }
 
-static enum mcomp_status create_part_on(struct change *change, const struct region_directory *directory, uint32_t node, const struct mcomp_region_info *first)
+static enum mcomp_status create_part_on(struct change *change, const struct region_directory *directory, uint32_t node,
+                                        const struct mcomp_region_info *first)
 {
     const struct region_request *request = change->request;
     uint64_t bytes = request->length;
@@ -229,13 +255,16 @@ static enum mcomp_status create_part_on(struct change *change, const struct regi
     return region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
 }
 
-/** Tries the nodes in the order that clients use without TLS: first the one that the name and part number select, and the added nodes last. */
-static enum mcomp_status create_part(struct change *change, struct region_directory *directory, const struct mcomp_region_info *first)
+/** Tries the nodes in the order that clients use without TLS: first the one that the name and part number select, and
+ *  the added nodes last. */
+static enum mcomp_status create_part(struct change *change, struct region_directory *directory,
+                                     const struct mcomp_region_info *first)
 {
     uint32_t nodes = change->config->nodes, preferred = region_preferred_node(change->grant.name, nodes);
     enum mcomp_status status = create_part_on(change, directory, preferred, first);
-    for (uint32_t i = 1; lacks_room(change, status) && change->shortage == LACKS_MEMORY && i < config_node_count(change->runner->config) &&
-                         region_has_node(&change->call, directory, i); i++)
+    for (uint32_t i = 1; lacks_room(change, status) && change->shortage == LACKS_MEMORY &&
+                         i < config_node_count(change->runner->config) && region_has_node(&change->call, directory, i);
+         i++)
         status = create_part_on(change, directory, i < nodes ? (preferred + i) % nodes : i, first);
     return status;
 }
@@ -248,7 +277,8 @@ static enum mcomp_status create(struct change *change)
     enum mcomp_status status = region_load_or_create_directory(&change->call, &directory);
     if (status != MCOMP_OK)
         return status;
-    const struct region_entry *existing = region_find(&directory, request->key.name), *first = region_find_by_key(&directory, &request->first_part);
+    const struct region_entry *existing = region_find(&directory, request->key.name),
+                              *first = region_find_by_key(&directory, &request->first_part);
     change->result->directory_slots = directory.header.slots;
     if (request->first_part.name[0] && !first) {
         (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", request->first_part.name);
@@ -257,7 +287,8 @@ static enum mcomp_status create(struct change *change)
         (void)err_set(&err, MCOMP_PERMISSION_DENIED, REGION_SUSPECT_FORMAT, existing->info.name, existing->info.name);
         status = fail(change, &err);
     } else {
-        status = request->is_structure ? create_part(change, &directory, first ? &first->info : NULL) : create_plain(change, first ? &first->info : NULL);
+        status = request->is_structure ? create_part(change, &directory, first ? &first->info : NULL)
+                                       : create_plain(change, first ? &first->info : NULL);
     }
     region_directory_free(&directory);
     return status;
@@ -277,10 +308,12 @@ static bool share_quota(const struct config *config, const char *name, const cha
 
 bool region_change_is_leftover(const struct config *config, const struct region_entry *entry)
 {
-    return entry->state == REGION_DROPPED && !entry->is_suspect && share_quota(config, entry->info.name, entry->info.name);
+    return entry->state == REGION_DROPPED && !entry->is_suspect &&
+           share_quota(config, entry->info.name, entry->info.name);
 }
 
-/** Returns true if freeing a dropped entry could help. The change should not wait for others, which may be large or on a node that is down. */
+/** Returns true if freeing a dropped entry could help. The change should not wait for others, which may be large or on
+ *  a node that is down. */
 static bool is_obstacle(const struct change *change, const struct region_entry *entry)
 {
     const struct region_request *request = change->request;
@@ -291,7 +324,8 @@ static bool is_obstacle(const struct change *change, const struct region_entry *
     if (change->shortage == LACKS_QUOTA)
         return share_quota(change->config, request->key.name, entry->info.name);
     if (request->op == WIRE_OP_GROW_REGION)
-        return entry->info.address > change->old.info.address && entry->info.address - change->old.info.address < quota_round_up(request->length);
+        return entry->info.address > change->old.info.address &&
+               entry->info.address - change->old.info.address < quota_round_up(request->length);
     return true;
 }
 
@@ -313,7 +347,8 @@ static bool clear_obstacles(const struct change *change)
         has_failed[node] = region_clear_dropped(&call, &directory, entry->info.id) != MCOMP_OK;
         has_cleared |= !has_failed[node];
     }
-    bool has_changed = has_cleared || directory.header.generation != change->generation; /* another thread may have freed one */
+    /* another thread may have freed one */
+    bool has_changed = has_cleared || directory.header.generation != change->generation;
     region_directory_free(&directory);
     return has_changed;
 }
@@ -322,18 +357,21 @@ static enum mcomp_status try_change(struct change *change)
 {
     const struct region_request *request = change->request;
     change->shortage = LACKS_MEMORY;
-    return request->op == WIRE_OP_CREATE_REGION ? create(change) : region_grow_for_user(&change->call, &request->key, request->length);
+    return request->op == WIRE_OP_CREATE_REGION ? create(change)
+                                                : region_grow_for_user(&change->call, &request->key, request->length);
 }
 
 static void warn_of_overflow(struct change *change)
 {
     const struct region_entry *old = change->request->op == WIRE_OP_GROW_REGION ? &change->old : NULL;
     const struct mcomp_region_info *info = &change->result->entry.info;
-    const struct config_user *user = region_rules_find_foreign_user(&change->grant, old, info->address + (old ? old->info.bytes : 0),
-                                                                    info->address + info->bytes);
+    const struct config_user *user = region_rules_find_foreign_user(
+        &change->grant, old, info->address + (old ? old->info.bytes : 0), info->address + info->bytes);
     if (user)
-        snprintf(change->result->warning, sizeof change->result->warning, "user %s has rights to the memory of %s, because there was no room outside other "
-                 "users' ranges: narrow `read` and `write` in mcomp.cfg, or use `names`", user->name, info->name);
+        snprintf(change->result->warning, sizeof change->result->warning,
+                 "user %s has rights to the memory of %s, because there was no room outside other "
+                 "users' ranges: narrow `read` and `write` in mcomp.cfg, or use `names`",
+                 user->name, info->name);
 }
 
 static void explain_lack_of_memory(struct change *change)
@@ -342,7 +380,9 @@ static void explain_lack_of_memory(struct change *change)
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "%s", change->result->error.text);
     if (change->grant.basis == REGION_BY_RANGE) {
         err_append(&err, "; only memory in the user's `read` and `write` counts");
-    } else if (change->grant.is_private && region_rules_find_foreign_user(&change->grant, NULL, 0, region_header_address(config_grid_bytes(change->config)))) {
+    } else if (change->grant.is_private &&
+               region_rules_find_foreign_user(&change->grant, NULL, 0,
+                                              region_header_address(config_grid_bytes(change->config)))) {
         err_append(&err, "; a region that matches a pattern never gets memory in a user's `read` or `write`");
     }
     (void)fail(change, &err);
@@ -361,12 +401,14 @@ static enum mcomp_status create_or_grow(struct change *change)
         change->result->entry = change->old;
         change->result->entry.info.bytes = change->request->length;
     }
-    if (status == MCOMP_PERMISSION_DENIED && change->result->error.node != MCOMP_NO_NODE && !config_has_patterns(change->config)) {
+    if (status == MCOMP_PERMISSION_DENIED && change->result->error.node != MCOMP_NO_NODE &&
+        !config_has_patterns(change->config)) {
         struct err err;
         (void)report_old_node(change->result->error.node, &err);
         return fail(change, &err);
     }
-    if (status == MCOMP_OK && change->overflows && change->grant.basis != REGION_BY_RANGE) /* a user's range is shared because mcomp.cfg says so */
+    /* a user's range is shared because mcomp.cfg says so */
+    if (status == MCOMP_OK && change->overflows && change->grant.basis != REGION_BY_RANGE)
         warn_of_overflow(change);
     if (lacks_room(change, status) && change->shortage == LACKS_MEMORY)
         explain_lack_of_memory(change);
@@ -375,26 +417,39 @@ static enum mcomp_status create_or_grow(struct change *change)
 
 /* ---- entry points ---- */
 
-enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config, const struct rights *rights,
-                                          const struct region_request *request, struct err *err)
+enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config,
+                                          const struct rights *rights, const struct region_request *request,
+                                          struct err *err)
 {
-    const char *action = request->op == WIRE_OP_CREATE_REGION ? "create" : request->op == WIRE_OP_GROW_REGION ? "grow" : "drop";
-    *grant = (struct region_grant){.rights = rights, .name = request->key.name, .action = action, .total_bytes = config_total_bytes(node_config)};
+    const char *action = request->op == WIRE_OP_CREATE_REGION ? "create"
+                         : request->op == WIRE_OP_GROW_REGION ? "grow"
+                                                              : "drop";
+    *grant = (struct region_grant){
+        .rights = rights, .name = request->key.name, .action = action, .total_bytes = config_total_bytes(node_config)};
     enum mcomp_status status = region_rules_authorize(grant, request->in_place, err);
-    if (status == MCOMP_OK && grant->basis == REGION_BY_NAME && request->alignment > REGION_PART_ALIGNMENT) /* no quota would count the gaps */
-        return err_set(err, MCOMP_PERMISSION_DENIED, "`names` allows an alignment of at most %" PRIu64 " bytes, and %s would have %" PRIu64,
+    /* no quota would count the gaps */
+    if (status == MCOMP_OK && grant->basis == REGION_BY_NAME && request->alignment > REGION_PART_ALIGNMENT)
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "`names` allows an alignment of at most %" PRIu64 " bytes, and %s would have %" PRIu64,
                        REGION_PART_ALIGNMENT, request->key.name, request->alignment);
     return status;
 }
 
-static void init_change(struct change *change, const struct region_runner *runner, const struct region_request *request, struct region_result *result)
+static void init_change(struct change *change, const struct region_runner *runner, const struct region_request *request,
+                        struct region_result *result)
 {
-    *change = (struct change){.runner = runner, .request = request, .result = result, .policy = {admit, check_progress, change},
-                              .call = {.grid = runner->grid, .timeout_ms = runner->timeout_ms, .error = &result->error, .policy = &change->policy}};
+    *change = (struct change){.runner = runner,
+                              .request = request,
+                              .result = result,
+                              .policy = {admit, check_progress, change},
+                              .call = {.grid = runner->grid,
+                                       .timeout_ms = runner->timeout_ms,
+                                       .error = &result->error,
+                                       .policy = &change->policy}};
 }
 
-enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights, const struct region_request *request,
-                                    struct region_result *result)
+enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights,
+                                    const struct region_request *request, struct region_result *result)
 {
     struct change change;
     struct rights *current = NULL;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Carries out one CreateRegion, GrowRegion or DropRegion with the node's own client. Blocks on this and other nodes, so it must not run on a worker. */
+/** Carries out one CreateRegion, GrowRegion or DropRegion with the node's own client. Blocks on this and other nodes,
+ *  so it must not run on a worker. */
 #ifndef SERVER_NAMES_REGION_CHANGE_H
 #define SERVER_NAMES_REGION_CHANGE_H
 
@@ -34,7 +35,7 @@ struct region_result {
 struct region_runner {
     const struct config *config; /* the node's own, which knows how many nodes have joined */
     struct mcomp *grid;
-    uint32_t timeout_ms;         /* for each request to a node */
+    uint32_t timeout_ms; /* for each request to a node */
     /** As in struct region_policy. */
     enum mcomp_status (*check_progress)(void *arg, uint64_t address, uint64_t bytes, struct err *err);
     /** Reports that the work starts over, because the directory has changed. */
@@ -43,12 +44,14 @@ struct region_runner {
 };
 
 /** Checks the request against the rights, without looking at the directory. Errors: PERMISSION_DENIED. */
-MUST_CHECK enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config, const struct rights *rights,
-                                                     const struct region_request *request, struct err *err);
+MUST_CHECK enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config,
+                                                     const struct rights *rights, const struct region_request *request,
+                                                     struct err *err);
 
-/** Runs the request for the holder of `rights`, under the settings now in effect. `result` starts as zeros. An error from a node has result->error.node set. */
-MUST_CHECK enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights, const struct region_request *request,
-                                               struct region_result *result);
+/** Runs the request for the holder of `rights`, under the settings now in effect. `result` starts as zeros. An error
+ *  from a node has result->error.node set. */
+MUST_CHECK enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights,
+                                               const struct region_request *request, struct region_result *result);
 
 /** Returns true if the region was dropped but not yet zeroed, counts for a quota, and is not suspect. */
 bool region_change_is_leftover(const struct config *config, const struct region_entry *entry);

@@ -6,14 +6,15 @@
 
 #include "config/patterns.h"
 
-#define RESERVED_SLOTS_MAX 48u      /* at the end of the directory, for administrators and migrations */
-#define RESERVED_SLOTS_DIVISOR 16u  /* a small directory reserves only this fraction */
+#define RESERVED_SLOTS_MAX 48u     /* at the end of the directory, for administrators and migrations */
+#define RESERVED_SLOTS_DIVISOR 16u /* a small directory reserves only this fraction */
 
 /** Returns true if any user's patterns allow reading, or with `write` changing, a region of this name. */
 static bool any_user_matches(const struct config *config, bool write, const char *name)
 {
     for (size_t i = 0; i < config->users; i++) {
-        if (patterns_match(&config->user[i].names, name) || (!write && patterns_match(&config->user[i].read_names, name)))
+        if (patterns_match(&config->user[i].names, name) ||
+            (!write && patterns_match(&config->user[i].read_names, name)))
             return true;
     }
     return false;
@@ -36,7 +37,8 @@ static bool overlaps(struct region_span span, uint64_t from, uint64_t to)
     return span.from < to && from < span.to;
 }
 
-/** Returns true if one of the ranges overlaps [from, to). `all` does not count: that user is meant to reach everything. */
+/** Returns true if one of the ranges overlaps [from, to). `all` does not count: that user is meant to reach
+ *  everything. */
 static bool has_range_in(uint64_t total_bytes, const struct config_ranges *ranges, uint64_t from, uint64_t to)
 {
     if (ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to >= total_bytes)
@@ -59,7 +61,8 @@ static enum mcomp_status check_read_write(const struct rights *rights, uint64_t 
 static enum mcomp_status deny(const struct region_grant *grant, const char *reason, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
-    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s %s: %s", identity_text(&grant->rights->identity, who), grant->action, grant->name, reason);
+    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s %s: %s", identity_text(&grant->rights->identity, who),
+                   grant->action, grant->name, reason);
 }
 
 static enum mcomp_status authorize_by_range(const struct region_grant *grant, bool in_place, struct err *err)
@@ -72,14 +75,20 @@ static enum mcomp_status authorize_by_range(const struct region_grant *grant, bo
             return deny(grant, "`names` gives no right to choose an address: leave it out", err);
         if (rights_have_patterns(rights))
             return rights_deny_name(rights, true, grant->action, grant->name, err);
-        return err_wrap(err, MCOMP_PERMISSION_DENIED, "to %s %s, a user needs it in `names`, or rights to the region directory", grant->action, grant->name);
+        return err_wrap(err, MCOMP_PERMISSION_DENIED,
+                        "to %s %s, a user needs it in `names`, or rights to the region directory", grant->action,
+                        grant->name);
     }
-    if (rights->writes_all || is_own || !config_has_patterns(rights->config)) /* without patterns, the user could write any entry itself */
+    /* without patterns, the user could write any entry itself */
+    if (rights->writes_all || is_own || !config_has_patterns(rights->config))
         return MCOMP_OK;
     if (!patterns_strip_prefix(grant->name))
         return deny(grant, "the name is reserved for the servers and for restores: ask an administrator", err);
     if (any_user_matches(rights->config, true, grant->name))
-        return deny(grant, "the name matches another user's `names`: choose another, or add it to this user's `names` in mcomp.cfg", err);
+        return deny(
+            grant,
+            "the name matches another user's `names`: choose another, or add it to this user's `names` in mcomp.cfg",
+            err);
     return MCOMP_OK;
 }
 
@@ -95,18 +104,23 @@ enum mcomp_status region_rules_authorize(struct region_grant *grant, bool in_pla
 }
 
 /** Checks that a user with rights by range could make the change itself. */
-static enum mcomp_status check_ranges(const struct region_grant *grant, const struct region_directory *directory, const struct region_entry *old,
-                                      const struct region_entry *changed, struct err *err)
+static enum mcomp_status check_ranges(const struct region_grant *grant, const struct region_directory *directory,
+                                      const struct region_entry *old, const struct region_entry *changed,
+                                      struct err *err)
 {
     const struct rights *rights = grant->rights;
     const struct region_entry *entry = old ? old : changed;
-    uint64_t header = region_header_address(directory->grid_bytes), slot = region_entry_address(directory->grid_bytes, entry->slot);
-    enum mcomp_status status = rights_check_range(rights, false, header - (uint64_t)directory->header.used * REGION_ENTRY_BYTES, directory->grid_bytes, err);
+    uint64_t header = region_header_address(directory->grid_bytes),
+             slot = region_entry_address(directory->grid_bytes, entry->slot);
+    enum mcomp_status status = rights_check_range(
+        rights, false, header - (uint64_t)directory->header.used * REGION_ENTRY_BYTES, directory->grid_bytes, err);
     if (status == MCOMP_OK && entry->slot < directory->header.slots)
         status = rights_check_range(rights, true, slot, slot + REGION_ENTRY_BYTES, err);
     if (status != MCOMP_OK)
-        return err_wrap(err, status, "to %s %s, a user needs rights to the region directory", grant->action, grant->name);
-    if (old && !changed && old->info.in_place && !config_has_patterns(rights->config)) /* this changes no data and no rights */
+        return err_wrap(err, status, "to %s %s, a user needs rights to the region directory", grant->action,
+                        grant->name);
+    /* this changes no data and no rights */
+    if (old && !changed && old->info.in_place && !config_has_patterns(rights->config))
         return MCOMP_OK;
     if (old)
         status = rights_check_range(rights, true, old->info.address, old->info.address + old->info.bytes, err);
@@ -119,8 +133,8 @@ static enum mcomp_status check_ranges(const struct region_grant *grant, const st
     return err_wrap(err, status, "to %s %s, a user needs rights to its memory", grant->action, grant->name);
 }
 
-bool region_rules_find_exposure(const struct config *config, uint64_t total_bytes, const struct mcomp_region_info *info, const struct config_user **owner,
-                                const struct config_user **stranger)
+bool region_rules_find_exposure(const struct config *config, uint64_t total_bytes, const struct mcomp_region_info *info,
+                                const struct config_user **owner, const struct config_user **stranger)
 {
     uint64_t end = info->address + info->bytes;
     *owner = *stranger = NULL;
@@ -129,43 +143,56 @@ bool region_rules_find_exposure(const struct config *config, uint64_t total_byte
         if (patterns_match(&user->names, info->name))
             *owner = user;
         else if (has_range_in(total_bytes, &user->write, info->address, end) ||
-                 (has_range_in(total_bytes, &user->read, info->address, end) && !patterns_match(&user->read_names, info->name)))
+                 (has_range_in(total_bytes, &user->read, info->address, end) &&
+                  !patterns_match(&user->read_names, info->name)))
             *stranger = user;
     }
     return *owner && *stranger;
 }
 
 /** Checks that naming existing data lets nobody into a private region. */
-static enum mcomp_status check_in_place(const struct region_grant *grant, const struct region_directory *directory, const struct mcomp_region_info *info,
-                                        struct err *err)
+static enum mcomp_status check_in_place(const struct region_grant *grant, const struct region_directory *directory,
+                                        const struct mcomp_region_info *info, struct err *err)
 {
     const struct config *config = grant->rights->config;
     const struct region_span pages = pages_of(info);
-    for (const struct region_entry *other = directory->entries; other < directory->entries + directory->count; other++) {
-        bool shares_bytes = other->info.address < info->address + info->bytes && info->address < other->info.address + other->info.bytes;
-        if (other->state != REGION_IN_USE || !overlaps(pages, other->info.address, other->info.address + other->info.bytes) ||
+    for (const struct region_entry *other = directory->entries; other < directory->entries + directory->count;
+         other++) {
+        bool shares_bytes = other->info.address < info->address + info->bytes &&
+                            info->address < other->info.address + other->info.bytes;
+        if (other->state != REGION_IN_USE ||
+            !overlaps(pages, other->info.address, other->info.address + other->info.bytes) ||
             (shares_bytes && grant->basis == REGION_BY_TRUST)) /* the usual error then names that region */
             continue;
         if (grant->is_private || is_private(config, other->info.name))
-            return err_set(err, MCOMP_ALREADY_EXISTS, "region %s would share a page of %u bytes with another region, which those that match a pattern in "
-                           "mcomp.cfg must not: choose another address", info->name, REGION_PAGE_BYTES);
+            return err_set(
+                err, MCOMP_ALREADY_EXISTS,
+                "region %s would share a page of %u bytes with another region, which those that match a pattern in "
+                "mcomp.cfg must not: choose another address",
+                info->name, REGION_PAGE_BYTES);
     }
     const struct config_user *owner, *stranger;
     if (region_rules_find_exposure(config, grant->total_bytes, info, &owner, &stranger))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s matches the `names` of user %s, but user %s has rights to that address: leave the address "
-                       "out, or choose another", info->name, owner->name, stranger->name);
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "region %s matches the `names` of user %s, but user %s has rights to that address: leave the address "
+            "out, or choose another",
+            info->name, owner->name, stranger->name);
     return MCOMP_OK;
 }
 
-enum mcomp_status region_rules_check_entry(const struct region_grant *grant, const struct region_directory *directory, const struct region_entry *old,
-                                           const struct region_entry *changed, struct err *err)
+enum mcomp_status region_rules_check_entry(const struct region_grant *grant, const struct region_directory *directory,
+                                           const struct region_entry *old, const struct region_entry *changed,
+                                           struct err *err)
 {
     if (old && old->is_suspect && !grant->rights->writes_all)
         return err_set(err, MCOMP_PERMISSION_DENIED, REGION_SUSPECT_FORMAT, old->info.name, old->info.name);
     bool names_data = !old && changed->info.in_place;
-    if (names_data && (changed->info.address > INT64_MAX / 2 || changed->info.bytes > INT64_MAX / 2)) /* the sums below must not wrap */
+    /* the sums below must not wrap */
+    if (names_data && (changed->info.address > INT64_MAX / 2 || changed->info.bytes > INT64_MAX / 2))
         return err_set(err, MCOMP_OUT_OF_RANGE, "region %s would extend beyond the grid", changed->info.name);
-    enum mcomp_status status = grant->basis == REGION_BY_RANGE ? check_ranges(grant, directory, old, changed, err) : MCOMP_OK;
+    enum mcomp_status status =
+        grant->basis == REGION_BY_RANGE ? check_ranges(grant, directory, old, changed, err) : MCOMP_OK;
     return status == MCOMP_OK && names_data ? check_in_place(grant, directory, &changed->info, err) : status;
 }
 
@@ -175,8 +202,11 @@ enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t 
     reserved = reserved < RESERVED_SLOTS_MAX ? reserved : RESERVED_SLOTS_MAX;
     if (!rights->user || slot < slots - reserved)
         return MCOMP_OK;
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the region directory is full: users have %" PRIu32 " of its %" PRIu32 " entries, and the rest is for "
-                   "administrators and migrations: drop a region that is not needed, or keep several things in one region", slots - reserved, slots);
+    return err_set(
+        err, MCOMP_RESOURCE_EXHAUSTED,
+        "the region directory is full: users have %" PRIu32 " of its %" PRIu32 " entries, and the rest is for "
+        "administrators and migrations: drop a region that is not needed, or keep several things in one region",
+        slots - reserved, slots);
 }
 
 /* ---- placement ---- */
@@ -198,10 +228,11 @@ static void add_span(struct region_spans *spans, uint64_t from, uint64_t to)
     spans->item[spans->count++] = (struct region_span){from, to};
 }
 
-void region_rules_add_private_pages(struct region_spans *spans, const struct config *config, const struct region_directory *directory,
-                                    const struct region_entry *except)
+void region_rules_add_private_pages(struct region_spans *spans, const struct config *config,
+                                    const struct region_directory *directory, const struct region_entry *except)
 {
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
         const struct region_span pages = pages_of(&entry->info);
         if (entry != except && pages.to - pages.from != entry->info.bytes && is_private(config, entry->info.name))
             add_span(spans, pages.from, pages.to);
@@ -227,16 +258,18 @@ void region_rules_add_forbidden(struct region_spans *spans, const struct region_
 }
 
 /** Returns true if the region must avoid those of a user's ranges that are in [from, to). */
-static bool must_avoid(const struct region_grant *grant, const struct config_user *user, const struct config_ranges *ranges, const struct region_entry *old,
-                       uint64_t from, uint64_t to)
+static bool must_avoid(const struct region_grant *grant, const struct config_user *user,
+                       const struct config_ranges *ranges, const struct region_entry *old, uint64_t from, uint64_t to)
 {
     uint64_t old_end = old ? old->info.address + old->info.bytes : 0;
     if (user == grant->rights->user && grant->basis == REGION_BY_RANGE)
         return false;
-    return has_range_in(grant->total_bytes, ranges, from, to) && !(old && has_range_in(grant->total_bytes, ranges, old_end - 1, old_end));
+    return has_range_in(grant->total_bytes, ranges, from, to) &&
+           !(old && has_range_in(grant->total_bytes, ranges, old_end - 1, old_end));
 }
 
-void region_rules_add_foreign_ranges(struct region_spans *spans, const struct region_grant *grant, const struct region_entry *old)
+void region_rules_add_foreign_ranges(struct region_spans *spans, const struct region_grant *grant,
+                                     const struct region_entry *old)
 {
     const struct config *config = grant->rights->config;
     for (size_t i = 0; i < 2 * config->users; i++) {
@@ -247,12 +280,14 @@ void region_rules_add_foreign_ranges(struct region_spans *spans, const struct re
     }
 }
 
-const struct config_user *region_rules_find_foreign_user(const struct region_grant *grant, const struct region_entry *old, uint64_t from, uint64_t to)
+const struct config_user *region_rules_find_foreign_user(const struct region_grant *grant,
+                                                         const struct region_entry *old, uint64_t from, uint64_t to)
 {
     const struct config *config = grant->rights->config;
     for (size_t i = 0; i < config->users; i++) {
         const struct config_user *user = &config->user[i];
-        if (user != grant->rights->user && (must_avoid(grant, user, &user->read, old, from, to) || must_avoid(grant, user, &user->write, old, from, to)))
+        if (user != grant->rights->user && (must_avoid(grant, user, &user->read, old, from, to) ||
+                                            must_avoid(grant, user, &user->write, old, from, to)))
             return user;
     }
     return NULL;
@@ -264,7 +299,8 @@ static int compare_spans(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-uint64_t region_rules_count_free_bytes(const struct region_directory *directory, uint32_t node, struct region_spans *excluded)
+uint64_t region_rules_count_free_bytes(const struct region_directory *directory, uint32_t node,
+                                       struct region_spans *excluded)
 {
     const struct region_span area = region_node_area(directory, node);
     uint64_t at = area.from, free_bytes = 0;

@@ -21,24 +21,26 @@
 #define RUNNING_SHARED_MAX 16u /* Beyond this many changes, only a tenant that has none running may start one, ... */
 #define RUNNING_MAX 64u        /* ... up to this many. */
 
-#define HEAD_START_NS (100 * MILLISECOND_NS) /* A change runs alone for this long. It doubles with each conflict, so that a slow change finishes, too. */
+/* A change runs alone for this long. It doubles with each conflict, so that a slow change finishes, too. */
+#define HEAD_START_NS (100 * MILLISECOND_NS)
 #define HEAD_START_MAX_NS (16 * HEAD_START_NS)
-#define REQUEST_TIMEOUT_MS 5000u             /* for each request to a node */
-#define REPLY_MARGIN_MS 400u                 /* A request to a node times out up to this long before the client does. */
-#define SILENT_NODE_NS SECOND_NS             /* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
-#define IDLE_NS SECOND_NS                    /* The client is closed after this long without a change. */
-#define SWEEP_NS (5 * SECOND_NS)             /* Time between two searches for leftovers of drops. */
+#define REQUEST_TIMEOUT_MS 5000u /* for each request to a node */
+#define REPLY_MARGIN_MS 400u     /* A request to a node times out up to this long before the client does. */
+/* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
+#define SILENT_NODE_NS SECOND_NS
+#define IDLE_NS SECOND_NS        /* The client is closed after this long without a change. */
+#define SWEEP_NS (5 * SECOND_NS) /* Time between two searches for leftovers of drops. */
 #define STOP_GRACE_NS SECOND_NS
 
 /** A change, or without a request.op the clearing of leftovers. */
 struct job {
-    TAILQ_ENTRY(job) link;             /* in its lane's queue, or in service->running */
+    TAILQ_ENTRY(job) link; /* in its lane's queue, or in service->running */
     struct region_service *service;
     struct lane *lane;
     struct retained_request *retained; /* NULL once it is answered. Guarded by the lock */
     struct rights *rights;             /* holds a reference */
     struct region_request request;
-    uint64_t deadline_ns;              /* 0 if there is none */
+    uint64_t deadline_ns; /* 0 if there is none */
     pthread_t thread;
     uint64_t head_start_ns, alone_until_ns; /* guarded by the lock, like is_done */
     bool is_done;
@@ -59,7 +61,7 @@ struct region_service {
     const struct config_endpoint *listen_at;
     bool is_second;
     pthread_t dispatcher;
-    struct mcomp *grid;   /* the dispatcher opens and closes it while no job runs */
+    struct mcomp *grid; /* the dispatcher opens and closes it while no job runs */
 
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
@@ -84,9 +86,10 @@ static uint8_t *put_result(uint8_t *out, uint64_t id, enum wire_op op, const str
     created.directory_slots = result->directory_slots;
     created.expected_bytes = result->expected_bytes;
     created.warning = grown.warning = (char *)result->warning;
-    const Mcomp__V1__Response response = op == WIRE_OP_CREATE_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_CREATE_REGION, &created)
-                                         : op == WIRE_OP_GROW_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_GROW_REGION, &grown)
-                                                                     : wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_DROP_REGION, &dropped);
+    const Mcomp__V1__Response response =
+        op == WIRE_OP_CREATE_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_CREATE_REGION, &created)
+        : op == WIRE_OP_GROW_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_GROW_REGION, &grown)
+                                    : wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_DROP_REGION, &dropped);
     return wire_put_message_within(out, REPLY_SMALL_BYTES, &response.base);
 }
 
@@ -99,13 +102,16 @@ static void answer(struct job *job, enum mcomp_status status, const struct regio
         return;
     job->retained = NULL;
     if (node->oplog)
-        oplog_record_region(node->oplog, &retained->caller.client, job->request.op, job->request.key.name, status == MCOMP_OK ? result->entry.info.address : 0,
+        oplog_record_region(node->oplog, &retained->caller.client, job->request.op, job->request.key.name,
+                            status == MCOMP_OK ? result->entry.info.address : 0,
                             status == MCOMP_OK ? result->entry.info.bytes : job->request.length, status);
     retained->status = status;
     retained->reply = malloc(REPLY_SMALL_BYTES);
     if (retained->reply) {
-        const uint8_t *end = status == MCOMP_OK ? put_result(retained->reply, retained->request.message.id, job->request.op, result)
-                                                : reply_put_error(node, retained->reply, &retained->request.message, status, result->error.text);
+        const uint8_t *end =
+            status == MCOMP_OK
+                ? put_result(retained->reply, retained->request.message.id, job->request.op, result)
+                : reply_put_error(node, retained->reply, &retained->request.message, status, result->error.text);
         retained->reply_bytes = (size_t)(end - retained->reply);
     }
     request_return(retained);
@@ -128,11 +134,14 @@ static enum mcomp_status check_progress(void *arg, uint64_t address, uint64_t by
     LOCK_GUARD(&service->lock);
     if (service->is_stopping)
         return err_set(err, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
-    if (job->deadline_ns && now_ns >= job->deadline_ns && job->request.op != WIRE_OP_DROP_REGION) /* a drop that has begun is completed */
+    /* a drop that has begun is completed */
+    if (job->deadline_ns && now_ns >= job->deadline_ns && job->request.op != WIRE_OP_DROP_REGION)
         return err_set(err, MCOMP_DEADLINE_EXCEEDED, "timeout_ms passed before the region was changed");
     for (uint64_t node = address / segment; node <= (address + bytes - 1) / segment && node < GRID_NODES_MAX; node++) {
         if (now_ns < service->silent_until_ns[node])
-            return err_set(err, MCOMP_UNAVAILABLE, "node %u, which has the region's memory, does not answer: 'mcomp doctor' tells why", (unsigned)node);
+            return err_set(err, MCOMP_UNAVAILABLE,
+                           "node %u, which has the region's memory, does not answer: 'mcomp doctor' tells why",
+                           (unsigned)node);
     }
     return MCOMP_OK;
 }
@@ -159,14 +168,16 @@ static uint32_t choose_timeout_ms(const struct job *job)
 /** Returns true if a request of the node's own client failed, so that the change may succeed when it is repeated. */
 static bool is_node_failure(enum mcomp_status status, const struct mcomp_error *error)
 {
-    return error->node != MCOMP_NO_NODE && status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && status != MCOMP_DATA_LOSS;
+    return error->node != MCOMP_NO_NODE && status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION &&
+           status != MCOMP_DATA_LOSS;
 }
 
 static void *job_main(void *arg)
 {
     struct job *job = arg;
     struct region_service *service = job->service;
-    const struct region_runner runner = {service->node->config, service->grid, choose_timeout_ms(job), check_progress, report_conflict, job};
+    const struct region_runner runner = {service->node->config, service->grid,   choose_timeout_ms(job),
+                                         check_progress,        report_conflict, job};
     struct region_result result = {0};
     enum mcomp_status status = MCOMP_OK;
     (void)pthread_setname_np(pthread_self(), "region-change");
@@ -179,8 +190,10 @@ static void *job_main(void *arg)
     LOCK_GUARD(&service->lock);
     if (is_node_failure(status, &result.error)) {
         bool has_timed_out = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
-        bool was_last_chance = runner.timeout_ms < REQUEST_TIMEOUT_MS; /* a repetition would time out in the client, which would blame this node */
-        if (has_timed_out && !was_last_chance && result.error.node < GRID_NODES_MAX && result.error.node != service->node->number)
+        /* a repetition would time out in the client, which would blame this node */
+        bool was_last_chance = runner.timeout_ms < REQUEST_TIMEOUT_MS;
+        if (has_timed_out && !was_last_chance && result.error.node < GRID_NODES_MAX &&
+            result.error.node != service->node->number)
             service->silent_until_ns[result.error.node] = clock_mono_ns() + SILENT_NODE_NS;
         status = has_timed_out && was_last_chance ? MCOMP_DEADLINE_EXCEEDED : MCOMP_UNAVAILABLE;
     }
@@ -195,7 +208,7 @@ static void *job_main(void *arg)
 static struct lane *find_lane(struct region_service *service, uint64_t tenant)
 {
     struct lane *lane;
-    TAILQ_FOREACH(lane, &service->lanes, link) {
+    TAILQ_FOREACH (lane, &service->lanes, link) {
         if (lane->tenant == tenant)
             break;
     }
@@ -238,8 +251,9 @@ static void free_job(struct job *job)
 static struct job *take_job(struct region_service *service, bool ignore_limits)
 {
     struct lane *lane;
-    TAILQ_FOREACH(lane, &service->lanes, link) {
-        bool has_room = lane->running < RUNNING_PER_TENANT_MAX && service->running_count < (lane->running ? RUNNING_SHARED_MAX : RUNNING_MAX);
+    TAILQ_FOREACH (lane, &service->lanes, link) {
+        bool has_room = lane->running < RUNNING_PER_TENANT_MAX &&
+                        service->running_count < (lane->running ? RUNNING_SHARED_MAX : RUNNING_MAX);
         if (lane->queued && (has_room || ignore_limits))
             break;
     }
@@ -311,7 +325,8 @@ static void toggle_client(struct region_service *service)
         mcomp_close(service->grid);
         service->grid = NULL;
     } else {
-        status = survey_connect_with_timeout(&service->grid, REQUEST_TIMEOUT_MS, node->config, node->number, service->is_second, service->listen_at, &error);
+        status = survey_connect_with_timeout(&service->grid, REQUEST_TIMEOUT_MS, node->config, node->number,
+                                             service->is_second, service->listen_at, &error);
     }
     pthread_mutex_lock(&service->lock);
     if (status != MCOMP_OK)
@@ -323,7 +338,8 @@ static bool has_leftovers(const struct node *node)
     struct region_directory directory;
     struct err ignored;
     bool found = false;
-    if (!rights_use_patterns() || restore_gate_is_closed(node->gate) || local_directory_read(&directory, node, &ignored) != MCOMP_OK)
+    if (!rights_use_patterns() || restore_gate_is_closed(node->gate) ||
+        local_directory_read(&directory, node, &ignored) != MCOMP_OK)
         return false;
     const struct config *config = rights_acquire_config();
     for (size_t i = 0; i < directory.count && !found; i++)
@@ -333,7 +349,8 @@ static bool has_leftovers(const struct node *node)
     return found;
 }
 
-/** A drop can be interrupted, and its client need not return. The region would then count for a quota, and keep its data, for ever. */
+/** A drop can be interrupted, and its client need not return. The region would then count for a quota, and keep its
+ *  data, for ever. */
 static void queue_sweep(struct region_service *service)
 {
     pthread_mutex_unlock(&service->lock);
@@ -352,7 +369,8 @@ static void *dispatcher_main(void *arg)
     while (!service->is_stopping || service->running_count > 0) {
         uint64_t now_ns = clock_mono_ns();
         close_ns = TAILQ_EMPTY(&service->lanes) ? close_ns : now_ns + IDLE_NS;
-        uint64_t alone_until_ns = reap_jobs(service), wake_ns = now_ns < alone_until_ns ? alone_until_ns : now_ns + IDLE_NS;
+        uint64_t alone_until_ns = reap_jobs(service),
+                 wake_ns = now_ns < alone_until_ns ? alone_until_ns : now_ns + IDLE_NS;
         struct job *job;
         if (now_ns >= sweep_ns) {
             sweep_ns = now_ns + SWEEP_NS;
@@ -370,8 +388,8 @@ static void *dispatcher_main(void *arg)
 
 /* ---- the interface ---- */
 
-enum mcomp_status region_service_submit(struct region_service *service, struct retained_request *retained, const struct region_request *request,
-                                        struct err *err)
+enum mcomp_status region_service_submit(struct region_service *service, struct retained_request *retained,
+                                        const struct region_request *request, struct err *err)
 {
     uint64_t tenant = retained->caller.tenant->number;
     LOCK_GUARD(&service->lock);
@@ -379,7 +397,8 @@ enum mcomp_status region_service_submit(struct region_service *service, struct r
     if (service->is_stopping)
         return err_set(err, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
     if (lane && lane->queued >= QUEUED_PER_TENANT_MAX)
-        return err_set(err, MCOMP_UNAVAILABLE, "%s already waits for %u changes of regions: try again later", retained->caller.tenant->name, lane->queued);
+        return err_set(err, MCOMP_UNAVAILABLE, "%s already waits for %u changes of regions: try again later",
+                       retained->caller.tenant->name, lane->queued);
     struct job *job = add_job(service, tenant);
     if (!job)
         return err_set(err, MCOMP_UNAVAILABLE, REPLY_NO_MEMORY_TEXT);
@@ -399,8 +418,8 @@ static void free_service(struct region_service *service)
     free(service);
 }
 
-enum mcomp_status region_service_start(struct region_service **started, const struct node *node, bool is_second, const struct config_endpoint *listen_at,
-                                       struct err *err)
+enum mcomp_status region_service_start(struct region_service **started, const struct node *node, bool is_second,
+                                       const struct config_endpoint *listen_at, struct err *err)
 {
     if (!node->config->security.on || !node_holds_directory(node))
         return MCOMP_OK;
@@ -424,7 +443,7 @@ enum mcomp_status region_service_start(struct region_service **started, const st
 static bool has_unfinished_job(const struct region_service *service)
 {
     const struct job *job;
-    TAILQ_FOREACH(job, &service->running, link) {
+    TAILQ_FOREACH (job, &service->running, link) {
         if (!job->is_done)
             return true;
     }
@@ -443,7 +462,7 @@ void region_service_begin_stop(struct region_service *service)
     pthread_cond_broadcast(&service->changed);
     while (has_unfinished_job(service) && clock_cond_wait(&service->changed, &service->lock, until_ns)) {
     }
-    TAILQ_FOREACH(job, &service->running, link)
+    TAILQ_FOREACH (job, &service->running, link)
         refuse(job, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
 }
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Runs the requests that create, grow and drop regions, on the directory's node of a grid with TLS.
  *
- *  A change waits for other nodes and for this node's workers, so each gets a thread of its own. Concurrent changes spoil each other's compare of the
- *  directory's header, so they normally run one at a time, round-robin by tenant. One that takes long lets the next start beside it. */
+ *  A change waits for other nodes and for this node's workers, so each gets a thread of its own. Concurrent changes
+ *  spoil each other's compare of the directory's header, so they normally run one at a time, round-robin by tenant. One
+ *  that takes long lets the next start beside it. */
 #ifndef SERVER_NAMES_REGION_SERVICE_H
 #define SERVER_NAMES_REGION_SERVICE_H
 
@@ -12,15 +13,19 @@
 struct node;
 struct region_service;
 
-/** Starts the service. Leaves *service alone without TLS, and on other nodes. `node` and `listen_at` are borrowed. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status region_service_start(struct region_service **service, const struct node *node, bool is_second,
-                                                  const struct config_endpoint *listen_at, struct err *err);
+/** Starts the service. Leaves *service alone without TLS, and on other nodes. `node` and `listen_at` are borrowed.
+ *  Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status region_service_start(struct region_service **service, const struct node *node,
+                                                  bool is_second, const struct config_endpoint *listen_at,
+                                                  struct err *err);
 
-/** Queues an authorized request. On OK, the service owns `retained`, and answers it. Does not block. Errors: UNAVAILABLE. */
-MUST_CHECK enum mcomp_status region_service_submit(struct region_service *service, struct retained_request *retained, const struct region_request *request,
-                                                   struct err *err);
+/** Queues an authorized request. On OK, the service owns `retained`, and answers it. Does not block. Errors:
+ *  UNAVAILABLE. */
+MUST_CHECK enum mcomp_status region_service_submit(struct region_service *service, struct retained_request *retained,
+                                                   const struct region_request *request, struct err *err);
 
-/** Answers all requests, and refuses further ones. Call it while the node still serves: it waits a moment for the running changes. Accepts NULL. */
+/** Answers all requests, and refuses further ones. Call it while the node still serves: it waits a moment for the
+ *  running changes. Accepts NULL. */
 void region_service_begin_stop(struct region_service *service);
 
 /** Waits for the threads, and frees the service. Call it after region_service_begin_stop(). Accepts NULL. */

@@ -3,7 +3,8 @@
 
 #include <stddef.h>
 
-#define MAX_ROLLBACK_NS UINT64_C(10000000000) /* a rollback that loses more than this needs the operator: a node was down while others continued */
+/* a rollback that loses more than this needs the operator: a node was down while others continued */
+#define MAX_ROLLBACK_NS UINT64_C(10000000000)
 
 /** Returns the first node with the newest usable snapshot, or `count` if there is none. */
 static uint32_t find_snapshot_holder(const struct decide_node *nodes, uint32_t count)
@@ -16,7 +17,8 @@ static uint32_t find_snapshot_holder(const struct decide_node *nodes, uint32_t c
 }
 
 /** Returns the first node that satisfies the predicate, or `count` if none does. */
-static uint32_t find_node(const struct decide_node *nodes, uint32_t count, bool (*predicate)(const struct decide_node *node))
+static uint32_t find_node(const struct decide_node *nodes, uint32_t count,
+                          bool (*predicate)(const struct decide_node *node))
 {
     uint32_t i = 0;
     while (i < count && !predicate(&nodes[i]))
@@ -59,11 +61,13 @@ static bool has_snapshot_problem(const struct decide_node *node)
     return node->has_snapshot_problem;
 }
 
-/** Returns true if all nodes completed the same restore. Serving nodes count, since they are told to serve only after all are complete. */
+/** Returns true if all nodes completed the same restore. Serving nodes count, since they are told to serve only after
+ *  all are complete. */
 static bool all_completed(const struct decide_node *nodes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (nodes[i].data_state == DECIDE_PARTIAL || nodes[i].restore_id == 0 || nodes[i].restore_id != nodes[0].restore_id)
+        if (nodes[i].data_state == DECIDE_PARTIAL || nodes[i].restore_id == 0 ||
+            nodes[i].restore_id != nodes[0].restore_id)
             return false;
     return true;
 }
@@ -90,13 +94,16 @@ static struct decision choose_snapshot(const struct decide_node *nodes, uint32_t
 /** Converts a result of choose_snapshot() into the action that this node must take. */
 static struct decision step_for_self(struct decision decision, uint32_t self)
 {
-    return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING ? decision : assign_step(decision.step, decision.node, self);
+    return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING
+               ? decision
+               : assign_step(decision.step, decision.node, self);
 }
 
 struct decision decide_for_lost_nodes(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t unreachable_node = find_node(nodes, count, is_unresponsive);
-    return unreachable_node < count ? (struct decision){DECIDE_WAIT, unreachable_node, 0} : choose_snapshot(nodes, count);
+    return unreachable_node < count ? (struct decision){DECIDE_WAIT, unreachable_node, 0}
+                                    : choose_snapshot(nodes, count);
 }
 
 bool decide_node_is_unchanged(const struct decide_node *node, uint32_t round)
@@ -111,7 +118,8 @@ bool decide_all_unchanged(const struct decide_node *nodes, uint32_t count, uint3
     if (*holder == count || find_node(nodes, count, is_other_process_down) < count)
         return false;
     for (uint32_t i = 0; i < count; i++)
-        if (!(nodes[i].lost && nodes[i].answered && is_unserved(&nodes[i])) && !decide_node_is_unchanged(&nodes[i], nodes[*holder].snapshot_round))
+        if (!(nodes[i].lost && nodes[i].answered && is_unserved(&nodes[i])) &&
+            !decide_node_is_unchanged(&nodes[i], nodes[*holder].snapshot_round))
             return false;
     return true;
 }
@@ -123,7 +131,8 @@ static bool has_journal(const struct decide_node *node)
     return node->has_journal;
 }
 
-/** Returns the node's newest mark that covers `time_ns`, or NULL. A node that has already rolled back to that time also matches. */
+/** Returns the node's newest mark that covers `time_ns`, or NULL. A node that has already rolled back to that time also
+ *  matches. */
 static const struct decide_mark *find_mark(const struct decide_node *node, uint64_t time_ns)
 {
     static const struct decide_mark itself;
@@ -135,7 +144,8 @@ static const struct decide_mark *find_mark(const struct decide_node *node, uint6
     return NULL;
 }
 
-/** Returns true if every node has a mark covering `time_ns`. Sets *later_ns to the longest span of changes that a node would lose by rolling back. */
+/** Returns true if every node has a mark covering `time_ns`. Sets *later_ns to the longest span of changes that a node
+ *  would lose by rolling back. */
 static bool is_common_time(const struct decide_node *nodes, uint32_t count, uint64_t time_ns, uint64_t *later_ns)
 {
     *later_ns = 0;
@@ -148,17 +158,19 @@ static bool is_common_time(const struct decide_node *nodes, uint32_t count, uint
     return true;
 }
 
-/** Returns the newest time that a journal mark covers on every node, or 0. All journals order their marks alike, regardless of clocks. So it is enough to
- *  search the marks of `reference`, newest first; the result is always the end of some node's mark. */
-static uint64_t find_common_time(const struct decide_node *nodes, uint32_t count, const struct decide_node *reference, uint64_t *later_ns)
+/** Returns the newest time that a journal mark covers on every node, or 0. All journals order their marks alike,
+ *  regardless of clocks. So it is enough to search the marks of `reference`, newest first; the result is always the end
+ *  of some node's mark. */
+static uint64_t find_common_time(const struct decide_node *nodes, uint32_t count, const struct decide_node *reference,
+                                 uint64_t *later_ns)
 {
     for (uint32_t m = 0; m < reference->mark_count; m++) {
         uint64_t best_ns = 0, later = 0;
         for (uint32_t i = 0; i < count; i++)
             for (uint32_t j = 0; j <= nodes[i].mark_count; j++) {
                 uint64_t time_ns = j < nodes[i].mark_count ? nodes[i].mark[j].last_ns : nodes[i].restore_id;
-                if (time_ns > best_ns && reference->mark[m].first_ns <= time_ns && time_ns <= reference->mark[m].last_ns && is_common_time(nodes, count,
-                                                                                                                                           time_ns, &later)) {
+                if (time_ns > best_ns && reference->mark[m].first_ns <= time_ns &&
+                    time_ns <= reference->mark[m].last_ns && is_common_time(nodes, count, time_ns, &later)) {
                     best_ns = time_ns;
                     *later_ns = later;
                 }
@@ -194,15 +206,17 @@ static struct decision choose_mark(const struct decide_node *nodes, uint32_t cou
     return decision;
 }
 
-/** Decides the last step once all nodes hold the data of one restore or mark. If a snapshot was taken between that mark and the power cut, and no node is
- *  serving yet, it is restored on top of the mark, which preserves the journals' history. A round that the journals never saw belongs to other data, for
- *  example from before a reset. */
+/** Decides the last step once all nodes hold the data of one restore or mark. If a snapshot was taken between that mark
+ *  and the power cut, and no node is serving yet, it is restored on top of the mark, which preserves the journals'
+ *  history. A round that the journals never saw belongs to other data, for example from before a reset. */
 static struct decision choose_final_step(const struct decide_node *nodes, uint32_t count, uint32_t self)
 {
-    uint32_t holder = find_snapshot_holder(nodes, count), round = holder < count ? nodes[holder].snapshot_round : 0, i = 0;
+    uint32_t holder = find_snapshot_holder(nodes, count), round = holder < count ? nodes[holder].snapshot_round : 0,
+             i = 0;
     while (i < count && nodes[i].mark_round < round && round <= nodes[i].journal_round)
         i++;
-    return i == count ? assign_step(DECIDE_RESTORE, holder, self) : assign_step(DECIDE_FINISH, find_node(nodes, count, is_unserved), self);
+    return i == count ? assign_step(DECIDE_RESTORE, holder, self)
+                      : assign_step(DECIDE_FINISH, find_node(nodes, count, is_unserved), self);
 }
 
 struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t self)

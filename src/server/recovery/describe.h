@@ -6,7 +6,8 @@
 #include "server/recovery/recovery.h"
 
 /** Writes `subject`, followed by the name of the snapshot, or "zeros" if that is NULL. Returns `text`. */
-const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *subject, const struct local_snapshot *snapshot);
+const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *subject,
+                             const struct local_snapshot *snapshot);
 
 /** Returns the subject for describe_restore() that says which nodes a choice restores. */
 const char *describe_choice(enum mcomp_recover_choice choice);

@@ -11,8 +11,8 @@
 #include "server/txn/txn_peers.h"
 #include "storage/segment/segment.h"
 
-#define START_S 2.  /* response timeout before the node starts */
-#define LATER_S 1.  /* response timeout while the node is serving */
+#define START_S 2. /* response timeout before the node starts */
+#define LATER_S 1. /* response timeout while the node is serving */
 #define RETRY_NS UINT64_C(1000000000)
 #define RECHECK_NS UINT64_C(60000000000) /* interval for checking whether the snapshots with the lost data are gone */
 #define QUERY_ID 1u
@@ -20,16 +20,16 @@
 /* ---- querying other nodes for snapshots of this node's data ---- */
 
 struct snapshot_evidence {
-    uint64_t oldest_ns; /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
-    uint32_t round;     /* that snapshot's round; 0 if its server is too old to report it */
-    uint32_t node;      /* the node that has it */
+    uint64_t oldest_ns;  /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
+    uint32_t round;      /* that snapshot's round; 0 if its server is too old to report it */
+    uint32_t node;       /* the node that has it */
     uint32_t node_count; /* highest count that any node reported */
-    bool is_complete;   /* all nodes responded */
+    bool is_complete;    /* all nodes responded */
 };
 
 struct snapshot_query {
     struct dialler dialler;
-    struct ev_loop *loop;              /* owned */
+    struct ev_loop *loop; /* owned */
     ev_timer limit;
     struct snapshot_evidence *history; /* borrowed */
     uint32_t waiting, failed;          /* number of nodes still pending, and that failed to respond */
@@ -74,7 +74,8 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
 static void handle_response(struct snapshot_query *survey, uint32_t node, const Mcomp__V1__Response *response)
 {
     struct snapshot_evidence *evidence = survey->history;
-    uint64_t oldest_ns = response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER ? response->recover->history_ns : 0;
+    uint64_t oldest_ns =
+        response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER ? response->recover->history_ns : 0;
     if (oldest_ns && (!evidence->oldest_ns || response->recover->history_round < evidence->round)) {
         evidence->oldest_ns = oldest_ns;
         evidence->round = response->recover->history_round;
@@ -89,9 +90,11 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct snapshot_query *survey = arg;
     struct err err;
     Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
-    if (response && response->result_case == MCOMP__V1__RESPONSE__RESULT_HELLO && response->hello->node_count > survey->history->node_count)
+    if (response && response->result_case == MCOMP__V1__RESPONSE__RESULT_HELLO &&
+        response->hello->node_count > survey->history->node_count)
         survey->history->node_count = response->hello->node_count;
-    if (dialler_is_greeting(&survey->dialler, node)) { /* accept any Hello response: a process can reply without serving the node */
+    /* accept any Hello response: a process can reply without serving the node */
+    if (dialler_is_greeting(&survey->dialler, node)) {
         dialler_accept(&survey->dialler, node);
     } else if (response && response->id == QUERY_ID) {
         handle_response(survey, node, response);
@@ -122,11 +125,14 @@ static void send_queries(struct snapshot_query *survey, uint32_t self, double se
     ev_run(survey->loop, 0);
 }
 
-/** Queries the home processes of all other nodes. Blocks for up to `seconds`, but only briefly if every machine responds or refuses the connection. */
-static void query_other_nodes(const struct config *config, uint32_t self, double seconds, struct snapshot_evidence *evidence)
+/** Queries the home processes of all other nodes. Blocks for up to `seconds`, but only briefly if every machine
+ *  responds or refuses the connection. */
+static void query_other_nodes(const struct config *config, uint32_t self, double seconds,
+                              struct snapshot_evidence *evidence)
 {
     struct snapshot_query survey = {.history = evidence};
-    const struct dialler_callbacks calls = {.build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
     struct err ignored;
     *evidence = (struct snapshot_evidence){.is_complete = config_node_count(config) == 1};
     if (evidence->is_complete)
@@ -134,7 +140,8 @@ static void query_other_nodes(const struct config *config, uint32_t self, double
     survey.loop = ev_loop_new(EVFLAG_AUTO);
     survey.is_done = calloc(GRID_NODES_MAX, sizeof *survey.is_done);
     if (survey.loop && survey.is_done &&
-        dialler_open(&survey.dialler, config, LOOKUP_HOME_PROCESSES, survey.loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK) {
+        dialler_open(&survey.dialler, config, LOOKUP_HOME_PROCESSES, survey.loop, FRAME_OVERHEAD_BYTES, &calls,
+                     &ignored) == MCOMP_OK) {
         send_queries(&survey, self, seconds);
         evidence->is_complete = survey.waiting == 0 && survey.failed == 0;
         dialler_close(&survey.dialler);
@@ -149,7 +156,9 @@ static void query_other_nodes(const struct config *config, uint32_t self, double
 static void log_found_snapshot(const struct snapshot_evidence *evidence, enum log_level level, const char *what)
 {
     char when[CLOCK_TEXT_BYTES];
-    log_line(level, "recover", "new", "", "this machine remembers no memory of the node, but node %" PRIu32 " has a snapshot of %s with data of it: %s",
+    log_line(level, "recover", "new", "",
+             "this machine remembers no memory of the node, but node %" PRIu32
+             " has a snapshot of %s with data of it: %s",
              evidence->node, clock_format_utc(evidence->oldest_ns, when), what);
 }
 
@@ -157,7 +166,8 @@ static bool has_segment(const struct lost_memory *lost, bool second)
 {
     struct segment_found found;
     struct err ignored; /* opening the segment will report the same error */
-    return segment_find(lost->config->grid, lost->node | (second ? SEGMENT_SECOND : 0), &found, &ignored) != MCOMP_OK || found.exists;
+    return segment_find(lost->config->grid, lost->node | (second ? SEGMENT_SECOND : 0), &found, &ignored) != MCOMP_OK ||
+           found.exists;
 }
 
 enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struct err *err)
@@ -168,7 +178,8 @@ enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struc
     struct rollback rollback = node_state_rollback(state);
     struct local_snapshot snapshot;
     struct snapshot_evidence evidence = {.node = lost->node};
-    if (node_state_had_data(state) || state->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
+    if (node_state_had_data(state) || state->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY ||
+        has_segment(lost, second))
         return MCOMP_OK;
     local_snapshots_find(config, &none, &rollback, &snapshot);
     local_snapshots_find_added(config, lost->node, &snapshot);
@@ -176,8 +187,11 @@ enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struc
     if (!evidence.oldest_ns)
         query_other_nodes(config, lost->node, START_S, &evidence);
     if (evidence.node_count > config_node_count(config) && config_listed_nodes(config) == config->nodes)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32 ": copy the file from "
-                       "another node", evidence.node_count, config->path, config->nodes);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32
+                       ": copy the file from "
+                       "another node",
+                       evidence.node_count, config->path, config->nodes);
     state->file_is_lost = evidence.oldest_ns != 0;
     if (state->file_is_lost)
         log_found_snapshot(&evidence, LOG_WARN, "that data counts as lost");
@@ -186,12 +200,14 @@ enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struc
     return MCOMP_OK;
 }
 
-/** Returns true if the oldest snapshot predates this segment. A snapshot needs all nodes, so this compares rounds with those that the segment took part in.
- *  It falls back to timestamps only if an older version left the rounds unknown. */
+/** Returns true if the oldest snapshot predates this segment. A snapshot needs all nodes, so this compares rounds with
+ *  those that the segment took part in. It falls back to timestamps only if an older version left the rounds
+ *  unknown. */
 static bool predates_memory(const struct lost_memory *lost, const struct snapshot_evidence *evidence, uint64_t zeros_ns)
 {
     struct segment_found found;
-    if (segment_find(lost->config->grid, lost->node | (lost->state.node & STATE_FILE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
+    if (segment_find(lost->config->grid, lost->node | (lost->state.node & STATE_FILE_SECOND ? SEGMENT_SECOND : 0),
+                     &found, NULL) != MCOMP_OK)
         return evidence->oldest_ns <= zeros_ns;
     if (found.max_round == 0 || evidence->round > found.max_round)
         return true;
@@ -217,8 +233,9 @@ uint64_t first_start_recheck(struct lost_memory *lost)
         return RECHECK_NS;
     if (!recovery_report_loss(lost->recovery, &is_lost))
         return RETRY_NS;
-    log_found_snapshot(&evidence, LOG_ERROR, is_lost ? "the node, which began with zeros before it could ask, refuses requests from now on"
-                                      : "the node began with zeros before it could ask, and has new data by now");
+    log_found_snapshot(&evidence, LOG_ERROR,
+                       is_lost ? "the node, which began with zeros before it could ask, refuses requests from now on"
+                               : "the node began with zeros before it could ask, and has new data by now");
     node_state_resolve_empty_start(&lost->state, !is_lost);
     return is_lost ? 0 : RECHECK_NS;
 }

@@ -12,12 +12,13 @@
 #include "restore/image.h"
 #include "storage/snapshot/file.h"
 
-#define PIECE_BYTES (1u << 20) /* bytes per read and write, unless max_message is smaller */
+#define PIECE_BYTES (1u << 20)            /* bytes per read and write, unless max_message is smaller */
 #define VERIFY_BYTES (UINT64_C(64) << 20) /* address range verified between checks for signals */
-#define WRITER 0u              /* writer slot to use; no other thread is running yet */
+#define WRITER 0u                         /* writer slot to use; no other thread is running yet */
 
 /** Overwrites the entire segment with the node's part of the image. */
-static enum mcomp_status load_all(struct segment *segment, const struct config *config, uint32_t node, struct image *image, struct err *err)
+static enum mcomp_status load_all(struct segment *segment, const struct config *config, uint32_t node,
+                                  struct image *image, struct err *err)
 {
     uint64_t k = config->segment_size;
     uint64_t piece = config->server.max_message < PIECE_BYTES ? config->server.max_message : PIECE_BYTES;
@@ -30,7 +31,8 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
         code = image_read(image, node * k + offset, length, buf, err);
         if (code == MCOMP_OK) {
             enum segment_outcome outcome = segment_write(segment, WRITER, offset, length, buf, true);
-            MC_ASSERT(outcome == SEGMENT_DONE); /* the segment cannot be frozen, because the snapshot agent has not started */
+            /* the segment cannot be frozen, because the snapshot agent has not started */
+            MC_ASSERT(outcome == SEGMENT_DONE);
         }
         if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
@@ -51,8 +53,8 @@ enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const cha
     return code == MCOMP_OK ? code : err_wrap(err, code, "restore from %s: nothing was changed", path);
 }
 
-enum mcomp_status load_snapshot(struct segment *segment, const struct config *config, uint32_t node, struct snapshot_reader *reader, const char *path,
-                                struct err *err)
+enum mcomp_status load_snapshot(struct segment *segment, const struct config *config, uint32_t node,
+                                struct snapshot_reader *reader, const char *path, struct err *err)
 {
     struct image image;
     uint64_t begin_ns = clock_mono_ns();
@@ -71,7 +73,8 @@ enum mcomp_status load_snapshot(struct segment *segment, const struct config *co
     /* Set last: after a crash before this point, the next server repeats the restore, and no client has written yet. */
     segment_set_start_file(segment, snapshot_identity_of_copies(snapshot_reader_identity(reader)));
     char keys[96];
-    snprintf(keys, sizeof keys, "round=%" PRIu32 " bytes=%" PRIu64 " duration_ns=%" PRIu64, round, config->segment_size, clock_mono_ns() - begin_ns);
+    snprintf(keys, sizeof keys, "round=%" PRIu32 " bytes=%" PRIu64 " duration_ns=%" PRIu64, round, config->segment_size,
+             clock_mono_ns() - begin_ns);
     log_line(LOG_INFO, "segment", "restore", keys, "its bytes are those of %s", path);
     return MCOMP_OK;
 }

@@ -35,14 +35,16 @@ static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
     return MCOMP_OK;
 }
 
-/** Checks whether the node may continue with all that a journal has. Lacking the last second is safe: memory changes its owner only after a sync. */
+/** Checks whether the node may continue with all that a journal has. Lacking the last second is safe: memory changes
+ *  its owner only after a sync. */
 static enum mcomp_status check_journal_choice(const struct lost_memory *lost, struct err *err)
 {
     if (other_process_has_journal(lost->config))
         return partial_restore_check_old_data(lost->config, "the other process's older copy", err);
     if (!lost->journal.is_waiting)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
-    return lost->journal.is_salvaged ? partial_restore_check_old_data(lost->config, "the salvaged journal", err) : MCOMP_OK;
+    return lost->journal.is_salvaged ? partial_restore_check_old_data(lost->config, "the salvaged journal", err)
+                                     : MCOMP_OK;
 }
 
 static bool may_replay_journal_cb(void *arg)
@@ -56,8 +58,8 @@ static uint64_t recheck_cb(void *arg)
     return first_start_recheck(arg);
 }
 
-enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second, const struct config_endpoint *listen_at,
-                                   struct err *err)
+enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second,
+                                   const struct config_endpoint *listen_at, struct err *err)
 {
     const struct recovery_options options = {.config = config,
                                              .node = node,
@@ -86,7 +88,8 @@ void lost_memory_close(struct lost_memory *lost)
     lost->recovery = NULL;
 }
 
-static void fill_journal_fields(const struct journal_recovery *recovery, Mcomp__V1__RecoverResult *result, struct recover_buffers *buffers)
+static void fill_journal_fields(const struct journal_recovery *recovery, Mcomp__V1__RecoverResult *result,
+                                struct recover_buffers *buffers)
 {
     result->has_journal = recovery->is_waiting;
     result->journal_ns = recovery->is_waiting ? recovery->age_ns : 0;
@@ -101,15 +104,17 @@ static void fill_journal_fields(const struct journal_recovery *recovery, Mcomp__
     }
 }
 
-enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
-                                             struct recover_buffers *buffers, struct err *err)
+enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request,
+                                             Mcomp__V1__RecoverResult *result, struct recover_buffers *buffers,
+                                             struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
     if (request->back_round)
         node_state_merge_rollback(&lost->state, &(struct rollback){request->back_file, request->back_round});
     if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
         code = journal_recovery_decide(&lost->journal, request->saved_file, err);
-    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && check_journal_choice(lost, err) != MCOMP_OK)
+    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL &&
+             check_journal_choice(lost, err) != MCOMP_OK)
         code = err->code;
     else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
         code = recovery_submit(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
@@ -134,7 +139,8 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
     result->saved_round = snapshot->round;
     result->saved_cut_ns = snapshot->cut_ns;
     result->saved_file = snapshot->identity;
-    text_show(buffers->saved_problem, sizeof buffers->saved_problem, snapshot->problem, strlen(snapshot->problem)); /* may contain arbitrary paths */
+    /* may contain arbitrary paths */
+    text_show(buffers->saved_problem, sizeof buffers->saved_problem, snapshot->problem, strlen(snapshot->problem));
     result->saved_problem = buffers->saved_problem;
     result->missing = buffers->source.missing;
     result->history_ns = snapshot->history_ns;

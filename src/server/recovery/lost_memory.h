@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Ties together a server process's handling of lost memory: the state file, and the recovery thread that finds and restores snapshots. Both primaries and
- *  backups use it. */
+/** Ties together a server process's handling of lost memory: the state file, and the recovery thread that finds and
+ *  restores snapshots. Both primaries and backups use it. */
 #ifndef SERVER_RECOVERY_LOST_MEMORY_H
 #define SERVER_RECOVERY_LOST_MEMORY_H
 
@@ -16,16 +16,21 @@ struct lost_memory {
     struct persistent_state state;
     struct journal_recovery journal;
     struct recovery *recovery; /* owned */
-    void (*hand_over)(void *arg); /* with two copies: gives the lost node to its other process; called on the recovery thread */
+    /* with two copies: gives the lost node to its other process; called on the recovery thread */
+    void (*hand_over)(void *arg);
     void *hand_over_arg;
-    _Atomic uint64_t recovered_ns; /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
-    _Atomic uint64_t recovered_mark_ns; /* time of the mark that the data was recovered to; 0 if it came from a snapshot */
+    /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
+    _Atomic uint64_t recovered_ns;
+    /* time of the mark that the data was recovered to; 0 if it came from a snapshot */
+    _Atomic uint64_t recovered_mark_ns;
 };
 
-/** Reads the state file and starts the recovery thread. `config` and `listen_at` are borrowed. Errors: see recovery_start(). */
-MUST_CHECK enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second,
-                                              const struct config_endpoint *listen_at, struct err *err);
-/** Stops the recovery thread. Call it before stopping the server that the thread connects to. Recover requests can still be handled afterwards. */
+/** Reads the state file and starts the recovery thread. `config` and `listen_at` are borrowed. Errors: see
+ *  recovery_start(). */
+MUST_CHECK enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node,
+                                              bool second, const struct config_endpoint *listen_at, struct err *err);
+/** Stops the recovery thread. Call it before stopping the server that the thread connects to. Recover requests can
+ *  still be handled afterwards. */
 void lost_memory_stop(struct lost_memory *lost);
 /** Frees the recovery state. Call lost_memory_stop() first. */
 void lost_memory_close(struct lost_memory *lost);
@@ -38,8 +43,10 @@ struct recover_buffers {
     Mcomp__V1__JournalMark marks[JOURNAL_LISTED_MARKS], *mark[JOURNAL_LISTED_MARKS];
 };
 
-/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like recovery_find_snapshot(). Errors: see recovery_submit(). */
-MUST_CHECK enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
+/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like
+ *  recovery_find_snapshot(). Errors: see recovery_submit(). */
+MUST_CHECK enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request,
+                                                        Mcomp__V1__RecoverResult *result,
                                                         struct recover_buffers *buffers, struct err *err);
 
 #endif

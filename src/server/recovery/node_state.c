@@ -8,7 +8,8 @@
 #include "base/log.h"
 #include "base/text.h"
 
-#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22) /* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
+/* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
+#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22)
 
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
@@ -39,9 +40,12 @@ static void write_locked(struct persistent_state *state)
     state->problem[0] = 0;
     if (state->written)
         return;
-    text_show(state->problem, sizeof state->problem, err.text, strlen(err.text)); /* sanitized, since clients can read it */
-    log_line(LOG_WARN, "memory", "note", "", "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. "
-             "Make the directory writable, or set \"state\" in mcomp.cfg to another one, and restart the server", state->problem);
+    /* sanitized, since clients can read it */
+    text_show(state->problem, sizeof state->problem, err.text, strlen(err.text));
+    log_line(LOG_WARN, "memory", "note", "",
+             "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. "
+             "Make the directory writable, or set \"state\" in mcomp.cfg to another one, and restart the server",
+             state->problem);
 }
 
 void node_state_save(struct persistent_state *state, uint64_t segment_id)
@@ -54,7 +58,8 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id)
         write_locked(state);
 }
 
-/** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. The caller holds state->lock. */
+/** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. The caller holds
+ *  state->lock. */
 static bool has_valid_file(const struct persistent_state *state)
 {
     return state->file_status == STATE_FILE_VALID || state->served;
@@ -95,13 +100,15 @@ enum mcomp_status node_state_check_intact(struct persistent_state *state, struct
     LOCK_GUARD(&state->lock);
     if (!state->is_damaged)
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS,
-                   "the node lost its memory, and its state file %s is damaged or unreadable, so it cannot tell which snapshot has its newest data. Move "
-                   "the file away to start from the newest snapshot (or with zeros, if there is none), even if you had gone back to an older one",
-                   state_file_path(path, state->config->state, state->config->grid, state->node));
+    return err_set(
+        err, MCOMP_DATA_LOSS,
+        "the node lost its memory, and its state file %s is damaged or unreadable, so it cannot tell which snapshot has its newest data. Move "
+        "the file away to start from the newest snapshot (or with zeros, if there is none), even if you had gone back to an older one",
+        state_file_path(path, state->config->state, state->config->grid, state->node));
 }
 
-uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least, uint64_t count)
+uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least,
+                                         uint64_t count)
 {
     struct state_file *contents = &state->contents;
     uint64_t segment_id = segment_info(segment).id;
@@ -173,7 +180,8 @@ bool node_state_had_snapshot(struct persistent_state *state, bool now)
     bool had = state->contents.snapshots || now;
     bool is_first = now && !state->contents.snapshots;
     state->contents.snapshots = had;
-    if (is_first && has_valid_file(state)) /* otherwise the write could replace a damaged file, or omit a journal that is being read */
+    /* otherwise the write could replace a damaged file, or omit a journal that is being read */
+    if (is_first && has_valid_file(state))
         write_locked(state);
     return had;
 }

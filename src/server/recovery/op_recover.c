@@ -12,23 +12,27 @@
 #include "storage/segment/node_count.h"
 
 #define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
-#define TEXTS_BYTES \
-    (sizeof(struct recovery_status) + sizeof(struct recovery_source) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES)
+#define TEXTS_BYTES                                                                                    \
+    (sizeof(struct recovery_status) + sizeof(struct recovery_source) - sizeof(struct local_snapshot) + \
+     3 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES)
 
 uint64_t recover_reply_size(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + TEXTS_BYTES;
 }
 
-/** Returns RecoverResult.unchanged_since. An added node that has never held data equals every snapshot, including those from before it joined. */
+/** Returns RecoverResult.unchanged_since. An added node that has never held data equals every snapshot, including those
+ *  from before it joined. */
 static uint32_t find_unchanged_round(const struct node *node)
 {
-    if (node->number >= node->config->nodes && !node_state_empty_start_ns(&node->lost->state) && segment_is_pristine(node->segment))
+    if (node->number >= node->config->nodes && !node_state_empty_start_ns(&node->lost->state) &&
+        segment_is_pristine(node->segment))
         return DECIDE_UNCHANGED_ALWAYS;
     return segment_unchanged_since(node->segment);
 }
 
-enum execute_result run_recover(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_recover(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
@@ -42,7 +46,8 @@ enum execute_result run_recover(const struct executor *executor, const struct wi
     result.lost_ns = status.lost_ns;
     result.restore_state = status.restore_state;
     result.restore_id = status.restore_id;
-    if (status.restore_state == MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE && status.restore_file == SEGMENT_RESTORE_JOURNAL) {
+    if (status.restore_state == MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE &&
+        status.restore_file == SEGMENT_RESTORE_JOURNAL) {
         result.mark_round = status.restore_round;
         result.journal_round = segment_max_round(node->segment);
     }

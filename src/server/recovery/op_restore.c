@@ -14,11 +14,13 @@
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
 
-enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply)
 {
     const struct node *node = executor->node;
     const Mcomp__V1__RestoreBegin *begin = request->full->restore_begin;
-    struct segment_restore params = {.id = begin->restore_id, .file = begin->file, .round = begin->round, .node_count = begin->node_count};
+    struct segment_restore params = {
+        .id = begin->restore_id, .file = begin->file, .round = begin->round, .node_count = begin->node_count};
     bool lost = request->full->op_case == MCOMP__V1__REQUEST__OP_RESTORE_LOST;
     Mcomp__V1__RestoreBeginResult result = MCOMP__V1__RESTORE_BEGIN_RESULT__INIT;
     struct err err;
@@ -29,18 +31,23 @@ enum execute_result run_restore_begin(const struct executor *executor, const str
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_BEGIN, &result);
 }
 
-enum execute_result run_restore_data(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_data(const struct executor *executor, const struct wire_request *request,
+                                     struct reply *reply)
 {
     const struct node *node = executor->node;
-    uint64_t offset = request->length + request->desired ? request->address - node->base : 0; /* an empty request may have any address */
+    /* an empty request may have any address */
+    uint64_t offset = request->length + request->desired ? request->address - node->base : 0;
     Mcomp__V1__RestoreDataResult result = MCOMP__V1__RESTORE_DATA_RESULT__INIT;
     enum mcomp_status code;
     struct err err;
     bool busy = false;
     if (wire_restore_crc(request->address, request->desired, request->data, request->length) != request->crc32c)
-        code = err_set(&err, MCOMP_DATA_LOSS, "data for 0x%" PRIx64 " does not match its checksum: it was changed in transit", request->address);
+        code =
+            err_set(&err, MCOMP_DATA_LOSS,
+                    "data for 0x%" PRIx64 " does not match its checksum: it was changed in transit", request->address);
     else
-        code = restore_gate_store(node->gate, request->operand, offset, request->length, request->data, request->desired, !executor->may_sleep, &busy, &err);
+        code = restore_gate_store(node->gate, request->operand, offset, request->length, request->data,
+                                  request->desired, !executor->may_sleep, &busy, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
     if (busy)
@@ -49,17 +56,20 @@ enum execute_result run_restore_data(const struct executor *executor, const stru
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_DATA, &result);
 }
 
-enum execute_result run_new_region_epoch(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_new_region_epoch(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
     struct err err;
-    if (!reply->caller->awaited_fetch && name_fetcher_is_needed(node->names)) { /* rights by name must end before the memory is reused */
+    /* rights by name must end before the memory is reused */
+    if (!reply->caller->awaited_fetch && name_fetcher_is_needed(node->names)) {
         reply->wait.kind = WAIT_NAMES;
         reply->wait.fetch = name_fetcher_request(node->names, NAME_FETCH_FOR_REUSE);
         return EXECUTED_WAIT;
     }
-    if (reply->caller->awaited_fetch && name_fetcher_get_result(node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_REUSE, &err) != MCOMP_OK)
+    if (reply->caller->awaited_fetch &&
+        name_fetcher_get_result(node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_REUSE, &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     restore_gate_renew_region_epoch(node->gate);
@@ -67,15 +77,16 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
 }
 
-/** Makes later snapshots use round numbers above `round`. Ignores very high numbers, which may come from another grid and would exhaust the counter. */
+/** Makes later snapshots use round numbers above `round`. Ignores very high numbers, which may come from another grid
+ *  and would exhaust the counter. */
 static void raise_round(const struct node *node, uint32_t round)
 {
     if (round_counter(round) < ROUND_COUNTER_MAX / 2)
         segment_raise_max_round(node->segment, round);
 }
 
-/** Updates the journal before the node serves restored data. After a rollback to a mark, repeats that mark, so that all nodes keep a common one. After any
- *  other restore, abandons a journal that is still waiting for a decision. */
+/** Updates the journal before the node serves restored data. After a rollback to a mark, repeats that mark, so that all
+ *  nodes keep a common one. After any other restore, abandons a journal that is still waiting for a decision. */
 static enum mcomp_status update_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
 {
     if (node->lost->journal.is_waiting)
@@ -107,7 +118,9 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         return code;
     if (lost) {
         raise_round(node, round_number_behind_gap(segment_max_round(node->segment)));
-        node->lost->recovered_mark_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal ? journal_writer_mark_utc(node->journal, restore.id) : 0;
+        node->lost->recovered_mark_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal
+                                            ? journal_writer_mark_utc(node->journal, restore.id)
+                                            : 0;
         node->lost->recovered_ns = restore.file ? clock_utc_ns() : 0;
     }
     if (manual) { /* use a new round, so that each rollback has a distinct number */
@@ -119,17 +132,19 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
     return MCOMP_OK;
 }
 
-enum execute_result run_restore_end(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_end(const struct executor *executor, const struct wire_request *request,
+                                    struct reply *reply)
 {
     const struct node *node = executor->node;
     bool complete = request->full->restore_end->phase == MCOMP__V1__RESTORE_END__PHASE__PHASE_COMPLETE;
     Mcomp__V1__RestoreEndResult result = MCOMP__V1__RESTORE_END_RESULT__INIT;
     struct err err;
-    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : start_serving(node, executor->writer, request->operand,
-                                                                                                                  &err);
+    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err)
+                                      : start_serving(node, executor->writer, request->operand, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
-    if (node->journal && !feed_wait(node->feed)) /* wait for the disk even with journal = "1s", or a replay could leave the node unable to serve */
+    /* wait for the disk even with journal = "1s", or a replay could leave the node unable to serve */
+    if (node->journal && !feed_wait(node->feed))
         return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the server stops");
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_END, &result);
 }

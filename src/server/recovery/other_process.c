@@ -10,29 +10,33 @@
 #define CONTACT_TIMEOUT_MS 1000u
 #define SCAN_TIMEOUT_MS 5000u /* allows for a slow disk */
 #define FLAG_POLL_MS 50
-#define FAILED_POLLS_MAX 10u        /* consecutive polls that may fail during a restore */
+#define FAILED_POLLS_MAX 10u /* consecutive polls that may fail during a restore */
 
 void other_process_describe(const struct other_process *other, char *text, size_t bytes)
 {
     const struct config_node *node = &other->config->node[other->self];
-    snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second", other->second ? node->address.text : node->second_address.text);
+    snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second",
+             other->second ? node->address.text : node->second_address.text);
 }
 
-enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *rollback, struct mcomp_recovery *report,
-                                      struct mcomp_error *error)
+enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *rollback,
+                                      struct mcomp_recovery *report, struct mcomp_error *error)
 {
     struct mcomp *grid;
     enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
     if (status == MCOMP_OK) /* quick liveness check */
         status = mcomp_node_recovery(grid, other->self, 0, report, CONTACT_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = mcomp_node_recovery_back(grid, other->self, rollback->file, (uint32_t)rollback->round, report, SCAN_TIMEOUT_MS, error);
+        status = mcomp_node_recovery_back(grid, other->self, rollback->file, (uint32_t)rollback->round, report,
+                                          SCAN_TIMEOUT_MS, error);
     mcomp_close(grid);
     return status;
 }
 
 /** Polls until the other process has finished, or has failed to respond too often. */
-static enum mcomp_status await_restore(struct mcomp *grid, uint32_t self, bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error)
+static enum mcomp_status await_restore(struct mcomp *grid, uint32_t self,
+                                       bool (*pause)(void *arg, const char *progress), void *arg,
+                                       struct mcomp_error *error)
 {
     struct mcomp_recovery report = {.working = 1};
     enum mcomp_status status = MCOMP_OK;
@@ -52,8 +56,9 @@ static enum mcomp_status await_restore(struct mcomp *grid, uint32_t self, bool (
     return error->status;
 }
 
-enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t snapshot_id,
-                                        bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error)
+enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice,
+                                        uint64_t snapshot_id, bool (*pause)(void *arg, const char *progress), void *arg,
+                                        struct mcomp_error *error)
 {
     struct mcomp *grid;
     enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
@@ -88,7 +93,8 @@ bool other_process_merge_snapshot(const struct mcomp_recovery *report, struct lo
     if (!snapshot->history_ns || (report->history_round && report->history_round < snapshot->history_round))
         oldest = (struct local_snapshot){.history_ns = report->history_ns, .history_round = report->history_round};
     if (is_newer)
-        *snapshot = (struct local_snapshot){.round = report->saved_round, .cut_ns = report->saved_cut_ns, .identity = report->saved_file};
+        *snapshot = (struct local_snapshot){
+            .round = report->saved_round, .cut_ns = report->saved_cut_ns, .identity = report->saved_file};
     snapshot->history_ns = oldest.history_ns;
     snapshot->history_round = oldest.history_round;
     if (!snapshot->problem[0])

@@ -14,7 +14,8 @@ void partial_restore_invalidate_regions(struct mcomp *grid, const bool *only, ui
         return;
     for (uint32_t node = 0; node < count; node++)
         if (!only[node] && mcomp_region_doubt(grid, node, timeout_ms, &error) != MCOMP_OK)
-            log_line(LOG_WARN, "recover", "regions", "", "clients may keep using regions that no longer exist, until they reconnect: %s", error.text);
+            log_line(LOG_WARN, "recover", "regions", "",
+                     "clients may keep using regions that no longer exist, until they reconnect: %s", error.text);
 }
 
 static bool writers_may_write(struct region_span span, struct region_span other)
@@ -27,15 +28,18 @@ static bool are_equal(struct region_span span, struct region_span other)
     return rights_are_same(span.from, span.to, other.from, other.to);
 }
 
-static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables, struct mcomp_error *error)
+static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables,
+                                    struct mcomp_error *error)
 {
     const struct region_call call = {.grid = plan->grid, .timeout_ms = plan->timeout_ms, .error = error};
     struct region_listing listing;
     struct err err;
-    enum mcomp_status status = region_listing_fetch(plan->grid, &(struct region_listing_query){.node = node, .cached = true}, &listing, call.timeout_ms, error);
+    enum mcomp_status status = region_listing_fetch(
+        plan->grid, &(struct region_listing_query){.node = node, .cached = true}, &listing, call.timeout_ms, error);
     if (status != MCOMP_OK)
         return status == MCOMP_UNIMPLEMENTED ? MCOMP_NOT_FOUND : status;
-    /* A table without a directory contradicts nothing: the directory's node may have started with zeros before it noticed its loss. */
+    /* A table without a directory contradicts nothing: the directory's node may have started with zeros before it
+     * noticed its loss. */
     if (listing.directory_slots == 0)
         status = MCOMP_NOT_FOUND;
     for (size_t i = 0; i < listing.count && status == MCOMP_OK; i++)
@@ -54,13 +58,17 @@ void partial_restore_protect_users(struct restore_plan *plan, const struct confi
 
 bool partial_restore_rebuilds_directory(const struct config *config, uint32_t node)
 {
-    return node == config->nodes - 1 && config_node_count(config) > 1 && (config->migration != CONFIG_MIGRATION_OFF || rights_use_patterns());
+    return node == config->nodes - 1 && config_node_count(config) > 1 &&
+           (config->migration != CONFIG_MIGRATION_OFF || rights_use_patterns());
 }
 
 enum mcomp_status partial_restore_check_old_data(const struct config *config, const char *source, struct err *err)
 {
     if (config_node_count(config) == 1 || !rights_use_patterns())
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s may have one user's data where another user has a region now: choose 'snapshot', 'rewind' or 'empty', "
-                   "or remove all names and read_names from mcomp.cfg until you have recovered and checked the regions", source);
+    return err_set(
+        err, MCOMP_FAILED_PRECONDITION,
+        "%s may have one user's data where another user has a region now: choose 'snapshot', 'rewind' or 'empty', "
+        "or remove all names and read_names from mcomp.cfg until you have recovered and checked the regions",
+        source);
 }

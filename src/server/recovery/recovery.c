@@ -22,10 +22,11 @@
 #include "server/recovery/partial_restore.h"
 #include "server/recovery/survey.h"
 
-#define PAUSE_NS UINT64_C(300000000)       /* base interval for polling the other nodes */
-#define PAUSE_PER_NODE_NS UINT64_C(20000000) /* added per node, since every node may poll every other */
+#define PAUSE_NS UINT64_C(300000000)            /* base interval for polling the other nodes */
+#define PAUSE_PER_NODE_NS UINT64_C(20000000)    /* added per node, since every node may poll every other */
 #define SNAPSHOT_PAUSE_NS UINT64_C(60000000000) /* interval for checking for the first snapshot */
-#define CHECK_PAUSE_NS UINT64_C(5000000000)  /* interval for checking others for changes, which scans their directories */
+/* interval for checking others for changes, which scans their directories */
+#define CHECK_PAUSE_NS UINT64_C(5000000000)
 #define STEP_TIMEOUT_MS 20000u
 #define WATCH_MS 100 /* interval for polling the node's other process */
 
@@ -43,8 +44,8 @@ struct recovery {
     bool started;
     int stop_fd; /* readable after recovery_stop() */
     _Atomic bool stopping;
-    pthread_mutex_t lock;        /* protects the fields below */
-    pthread_cond_t changed;      /* uses the monotonic clock */
+    pthread_mutex_t lock;   /* protects the fields below */
+    pthread_cond_t changed; /* uses the monotonic clock */
     bool woken;
     struct recovery_order order; /* the running or pending order */
     struct recovery_order next;  /* an operator's order queued after an automatic UNCHANGED order */
@@ -54,13 +55,13 @@ struct recovery {
     /* The fields below are private to the thread. */
     uint64_t recheck_ns; /* delay until the next call of options.recheck_empty_start, or 0 for none */
     char last_logged[RECOVERY_TEXT_BYTES];
-    uint64_t total; /* size of the running restore in bytes */
+    uint64_t total;          /* size of the running restore in bytes */
     const char *description; /* description of the running restore */
     const struct restore_plan *plan;
     uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
-    bool unchanged;   /* the last check found no changes */
-    bool any_serves;  /* at the last call of find_lost_nodes(), a node was serving its data */
-    bool is_at_mark;  /* at the last poll, the node had rolled back to a mark and was not serving yet */
+    bool unchanged;    /* the last check found no changes */
+    bool any_serves;   /* at the last call of find_lost_nodes(), a node was serving its data */
+    bool is_at_mark;   /* at the last poll, the node had rolled back to a mark and was not serving yet */
 };
 
 /* ---- status ---- */
@@ -122,8 +123,10 @@ static void find_local_snapshot(struct recovery *recovery, struct recovery_sourc
     struct rollback rollback = recovery->options.get_rollback(recovery->options.arg);
     *source = (struct recovery_source){0};
     local_snapshots_find(recovery->options.config, &bad, &rollback, snapshot);
-    if (recovery->options.had_snapshot(recovery->options.arg, snapshot->round != 0) && !snapshot->round && !snapshot->problem[0])
-        snprintf(snapshot->problem, sizeof snapshot->problem, "there were snapshots in %.300s, and now there are none: is its disk mounted?",
+    if (recovery->options.had_snapshot(recovery->options.arg, snapshot->round != 0) && !snapshot->round &&
+        !snapshot->problem[0])
+        snprintf(snapshot->problem, sizeof snapshot->problem,
+                 "there were snapshots in %.300s, and now there are none: is its disk mounted?",
                  recovery->options.config->snapshot.directory);
 }
 
@@ -163,7 +166,9 @@ static bool others_are_unchanged(void *arg, struct err *err)
         return false;
     }
     survey_query_all(&survey, true, &recovery->stopping);
-    while (node < survey.count && (plan->only[node] || decide_node_is_unchanged(&survey.nodes[node], snapshot_reader_header(plan->reader)->round)))
+    while (node < survey.count &&
+           (plan->only[node] ||
+            decide_node_is_unchanged(&survey.nodes[node], snapshot_reader_header(plan->reader)->round)))
         node++;
     bool unchanged = node == survey.count;
     survey_close(&survey);
@@ -172,8 +177,10 @@ static bool others_are_unchanged(void *arg, struct err *err)
     return unchanged;
 }
 
-/** Runs a restore of `snapshot`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and may_change. Returns true on success. */
-static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *snapshot, enum restore_mode mode, uint64_t id)
+/** Runs a restore of `snapshot`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and
+ *  may_change. Returns true on success. */
+static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *snapshot,
+                     enum restore_mode mode, uint64_t id)
 {
     struct restore_result result = {0};
     struct err err;
@@ -186,11 +193,14 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     plan->progress = show_progress;
     plan->arg = recovery;
     recovery->plan = plan;
-    enum mcomp_status status = snapshot ? snapshot_reader_open_fitting(&plan->reader, snapshot->path, restore_grid_bytes(plan), &err) : MCOMP_OK;
+    enum mcomp_status status =
+        snapshot ? snapshot_reader_open_fitting(&plan->reader, snapshot->path, restore_grid_bytes(plan), &err)
+                 : MCOMP_OK;
     bool has_journal = recovery->options.config->journal.mode != CONFIG_JOURNAL_OFF;
     if (snapshot && snapshot->problem[0])
         log_line(LOG_WARN, "recover", "skip", "", "a newer snapshot cannot be used: %s", snapshot->problem);
-    if (status == MCOMP_OK && snapshot && (!plan->lost || recovery->is_at_mark || has_journal)) /* memory or a journal would be overwritten */
+    /* memory or a journal would be overwritten */
+    if (status == MCOMP_OK && snapshot && (!plan->lost || recovery->is_at_mark || has_journal))
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
         partial_restore_invalidate_regions(plan->grid, plan->only, plan->nodes, STEP_TIMEOUT_MS);
@@ -231,13 +241,15 @@ static bool watch_other_process(void *arg, const char *activity)
 }
 
 /** Delegates the restore to the node's other process, which has the snapshot. */
-static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_source *source)
+static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice,
+                             const struct recovery_source *source)
 {
     struct mcomp_error error;
     char peer[RECOVERY_TEXT_BYTES];
     other_process_describe(&recovery->other, peer, sizeof peer);
     log_line(LOG_WARN, "recover", "begin", "", "%s; %s has it", recovery->description, peer);
-    if (other_process_restore(&recovery->other, choice, source->snapshot.identity, watch_other_process, recovery, &error) == MCOMP_OK) {
+    if (other_process_restore(&recovery->other, choice, source->snapshot.identity, watch_other_process, recovery,
+                              &error) == MCOMP_OK) {
         log_line(LOG_WARN, "recover", "done", "", "%s", recovery->description);
         log_status(recovery, "%s", "");
         return;
@@ -260,13 +272,16 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
         recovery_find_snapshot(recovery, &source);
     if (from_snapshot && !source.snapshot.round)
         return; /* the file was deleted or found damaged; retry at the next poll */
-    if (from_snapshot && local_snapshots_check_nodes(recovery->options.config, &source.snapshot, survey_count_nodes(grid), &err) != MCOMP_OK) {
+    if (from_snapshot && local_snapshots_check_nodes(recovery->options.config, &source.snapshot,
+                                                     survey_count_nodes(grid), &err) != MCOMP_OK) {
         log_status(recovery, "%s", err.text);
         return;
     }
     recovery->total = survey_count_nodes(grid) * mcomp_segment_size(grid);
-    recovery->description = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" :
-                                             "all nodes lost their memory, have no snapshot, and get", from_snapshot ? &source.snapshot : NULL);
+    recovery->description = describe_restore(what,
+                                             from_snapshot ? "all nodes lost their memory, and get"
+                                                           : "all nodes lost their memory, have no snapshot, and get",
+                                             from_snapshot ? &source.snapshot : NULL);
     if (from_snapshot && source.on_other_process) {
         delegate_restore(recovery, MCOMP_RECOVER_ALL, &source);
         return;
@@ -282,8 +297,10 @@ static void finish_restore_on_all(struct recovery *recovery, struct mcomp *grid,
     (void)run_plan(recovery, &plan, NULL, RESTORE_FINISH, id);
 }
 
-/** Tells all nodes to roll back to their common mark at `time_ns`. Nodes that fail to do so are told again after the next poll. */
-static void roll_back_to_mark(struct recovery *recovery, struct mcomp *grid, const struct survey *survey, uint64_t time_ns)
+/** Tells all nodes to roll back to their common mark at `time_ns`. Nodes that fail to do so are told again after the
+ *  next poll. */
+static void roll_back_to_mark(struct recovery *recovery, struct mcomp *grid, const struct survey *survey,
+                              uint64_t time_ns)
 {
     struct mcomp_error error;
     bool all = true;
@@ -291,14 +308,17 @@ static void roll_back_to_mark(struct recovery *recovery, struct mcomp *grid, con
         if (decide_is_at_mark(&survey->nodes[node], time_ns) ||
             mcomp_node_recover(grid, node, MCOMP_RECOVER_MARK, time_ns, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
             continue;
-        log_status(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node, error.text);
+        log_status(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node,
+                   error.text);
         all = false;
     }
     if (all)
-        log_status(recovery, "all nodes lost their memory, and come back from their journals, to the newest mark that all have");
+        log_status(recovery,
+                   "all nodes lost their memory, and come back from their journals, to the newest mark that all have");
 }
 
-static void apply_decision(struct recovery *recovery, struct mcomp *grid, const struct survey *survey, struct decision decision)
+static void apply_decision(struct recovery *recovery, struct mcomp *grid, const struct survey *survey,
+                           struct decision decision)
 {
     uint32_t self = recovery->options.node;
     switch (decision.step) {
@@ -307,13 +327,16 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         break;
     case DECIDE_WAIT:
         if (survey->error.status == MCOMP_UNAVAILABLE || survey->error.status == MCOMP_DEADLINE_EXCEEDED)
-            log_status(recovery, "it waits for node %" PRIu32 " (%s), which does not answer", decision.node, mcomp_node_address(grid, decision.node));
+            log_status(recovery, "it waits for node %" PRIu32 " (%s), which does not answer", decision.node,
+                       mcomp_node_address(grid, decision.node));
         else
             log_status(recovery, "it waits for node %" PRIu32 ": %s", decision.node, survey->error.text);
         break;
     case DECIDE_MISSING:
-        log_status(recovery, "it waits for %s, whose machine may have a newer snapshot: start it, or run 'mcomp recover' if it will not come back",
-                   survey->missing[decision.node]);
+        log_status(
+            recovery,
+            "it waits for %s, whose machine may have a newer snapshot: start it, or run 'mcomp recover' if it will not come back",
+            survey->missing[decision.node]);
         break;
     case DECIDE_WATCH:
         log_status(recovery, "node %" PRIu32 " %s", decision.node,
@@ -326,12 +349,16 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         log_status(recovery, "the restore that was interrupted has to be run again");
         break;
     case DECIDE_STUCK:
-        log_status(recovery, "all nodes lost their memory, and no snapshot of node %" PRIu32 " can be used (%s): repair them, or run 'mcomp recover'",
+        log_status(recovery,
+                   "all nodes lost their memory, and no snapshot of node %" PRIu32
+                   " can be used (%s): repair them, or run 'mcomp recover'",
                    decision.node, survey->problem);
         break;
     case DECIDE_DIVERGED:
-        log_status(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
-                   "before or lost its journal. You must decide: run 'mcomp recover'");
+        log_status(
+            recovery,
+            "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
+            "before or lost its journal. You must decide: run 'mcomp recover'");
         break;
     case DECIDE_ROLL_BACK:
         roll_back_to_mark(recovery, grid, survey, decision.time_ns);
@@ -346,7 +373,8 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
     }
 }
 
-/** Applies on_loss = "snapshot", which the first lost node executes. Returns false if the setting does not resolve the loss. */
+/** Applies on_loss = "snapshot", which the first lost node executes. Returns false if the setting does not resolve the
+ *  loss. */
 static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_error error;
@@ -368,50 +396,61 @@ static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, str
     bool found = decision.step == DECIDE_RESTORE;
     uint32_t actor = found ? decision.node : first;
     enum mcomp_recover_choice choice = found ? MCOMP_RECOVER_SNAPSHOT : MCOMP_RECOVER_EMPTY;
-    if (mcomp_node_recover(grid, actor, choice, found ? survey->snapshot_ids[actor] : 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
+    if (mcomp_node_recover(grid, actor, choice, found ? survey->snapshot_ids[actor] : 0, STEP_TIMEOUT_MS, &error) ==
+        MCOMP_OK)
         log_status(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
     else
         log_status(recovery, "on_loss = \"snapshot\": %s", error.text);
     return true;
 }
 
-/** Returns true if a node serves data. Nodes that serve the restore or mark `except_id` do not count, unless that is 0. */
+/** Returns true if a node serves data. Nodes that serve the restore or mark `except_id` do not count, unless that is
+ *  0. */
 static bool is_any_served(const struct survey *survey, uint64_t except_id)
 {
     for (uint32_t i = 0; i < survey->count; i++)
-        if (survey->nodes[i].answered && survey->nodes[i].data_state == DECIDE_SERVED && (!except_id || survey->nodes[i].restore_id != except_id))
+        if (survey->nodes[i].answered && survey->nodes[i].data_state == DECIDE_SERVED &&
+            (!except_id || survey->nodes[i].restore_id != except_id))
             return true;
     return false;
 }
 
-/** Applies on_loss = "journal": replays this node's entire journal. Returns false if it has none, no other node is serving, or the request fails. */
+/** Applies on_loss = "journal": replays this node's entire journal. Returns false if it has none, no other node is
+ *  serving, or the request fails. */
 static bool try_journal_replay(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_error error;
     uint32_t self = recovery->options.node;
     survey_query_each(survey, &recovery->stopping);
-    if (!survey->nodes[self].has_journal || !is_any_served(survey, 0) || !recovery->options.may_replay_journal(recovery->options.arg))
+    if (!survey->nodes[self].has_journal || !is_any_served(survey, 0) ||
+        !recovery->options.may_replay_journal(recovery->options.arg))
         return false;
-    log_status(recovery, "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
+    log_status(
+        recovery,
+        "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
     return mcomp_node_recover(grid, self, MCOMP_RECOVER_JOURNAL, 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK;
 }
 
-/** Applies on_loss = "empty": starts this node with zeros. With a journal, does so only if another node is serving; otherwise all recover together. */
+/** Applies on_loss = "empty": starts this node with zeros. With a journal, does so only if another node is serving;
+ *  otherwise all recover together. */
 static void start_empty(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
     bool *only = calloc(GRID_NODES_MAX, sizeof *only);
     const struct decide_node *local = &survey->nodes[recovery->options.node];
     bool lost = only && survey_query_node(survey, recovery->options.node) && local->lost;
-    if (lost && (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or is rolling back to a mark */
+    /* or is rolling back to a mark */
+    if (lost &&
+        (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) {
         survey_query_each(survey, &recovery->stopping);
         lost = is_any_served(survey, local->restore_id);
     }
     if (lost) {
         only[recovery->options.node] = true;
         plan.only = only;
-        plan.follows_migrations = plan.skips_silent_nodes = partial_restore_rebuilds_directory(recovery->options.config, recovery->options.node) &&
-                                                            (rights_use_patterns() || survey_others_serve(survey, recovery->options.node, &recovery->stopping));
+        plan.follows_migrations = plan.skips_silent_nodes =
+            partial_restore_rebuilds_directory(recovery->options.config, recovery->options.node) &&
+            (rights_use_patterns() || survey_others_serve(survey, recovery->options.node, &recovery->stopping));
         recovery->total = mcomp_segment_size(grid);
         recovery->description = "on_loss = \"empty\": this node begins with zeros";
         (void)run_plan(recovery, &plan, NULL, RESTORE_FULL, 0);
@@ -419,7 +458,8 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
     free(only);
 }
 
-/** Restores the lost nodes from the newest snapshot if the other nodes have not changed since. Returns false if the operator must decide. */
+/** Restores the lost nodes from the newest snapshot if the other nodes have not changed since. Returns false if the
+ *  operator must decide. */
 static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_recovery report = {0};
@@ -431,35 +471,45 @@ static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, stru
         return recovery->unchanged;
     survey_query_all(survey, true, &recovery->stopping);
     bool unchanged = decide_all_unchanged(survey->nodes, survey->count, &holder);
-    if (unchanged && recovery->unchanged && mcomp_node_recovery(grid, holder, 0, &report, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
+    if (unchanged && recovery->unchanged &&
+        mcomp_node_recovery(grid, holder, 0, &report, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
         report.failure[0] = 0; /* drop the previous attempt's error, which the next order clears anyway */
-    recovery->unchanged = unchanged &&
-                          mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->snapshot_ids[holder], STEP_TIMEOUT_MS, &error) == MCOMP_OK;
+    recovery->unchanged =
+        unchanged && mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->snapshot_ids[holder],
+                                        STEP_TIMEOUT_MS, &error) == MCOMP_OK;
     recovery->check_ns = clock_mono_ns() + CHECK_PAUSE_NS;
     if (recovery->unchanged && report.failure[0])
-        log_status(recovery, "node %" PRIu32 " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s", holder,
-                   report.failure);
+        log_status(
+            recovery,
+            "node %" PRIu32
+            " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s",
+            holder, report.failure);
     else if (recovery->unchanged)
-        log_status(recovery, "no other node has changed since the newest snapshot, so node %" PRIu32 " brings this node's part of it; what was written "
-                   "here after it is gone", holder);
+        log_status(recovery,
+                   "no other node has changed since the newest snapshot, so node %" PRIu32
+                   " brings this node's part of it; what was written "
+                   "here after it is gone",
+                   holder);
     return recovery->unchanged;
 }
 
-/** With two copies and a journal, a lost node's other process may have newer data than any snapshot, which only an operator may give up. Returns true
- *  unless all lost nodes are known to have no such copy. */
+/** With two copies and a journal, a lost node's other process may have newer data than any snapshot, which only an
+ *  operator may give up. Returns true unless all lost nodes are known to have no such copy. */
 static bool awaits_other_copy(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     survey_query_all(survey, true, &recovery->stopping);
     uint32_t node = 0;
-    while (node < survey->count && survey->nodes[node].answered && !(survey->nodes[node].lost && survey->nodes[node].has_other_copy))
+    while (node < survey->count && survey->nodes[node].answered &&
+           !(survey->nodes[node].lost && survey->nodes[node].has_other_copy))
         node++;
     if (node == survey->count)
         return false;
     if (!survey->nodes[node].answered)
         apply_decision(recovery, grid, survey, (struct decision){DECIDE_WAIT, node, 0});
     else
-        log_status(recovery, "the other process of node %" PRIu32 " %s an older copy, so you must decide: run 'mcomp recover'", node,
-                   survey->nodes[node].has_journal ? "has" : "may have");
+        log_status(recovery,
+                   "the other process of node %" PRIu32 " %s an older copy, so you must decide: run 'mcomp recover'",
+                   node, survey->nodes[node].has_journal ? "has" : "may have");
     return true;
 }
 
@@ -472,23 +522,27 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
     }
     survey.rollback = recovery->options.get_rollback(recovery->options.arg);
     bool must_wait = other_process_has_journal(recovery->options.config) && awaits_other_copy(recovery, grid, &survey);
-    recovery->options.merge_rollback(recovery->options.arg, &survey.rollback); /* a node that waits must not offer abandoned snapshots either */
+    /* a node that waits must not offer abandoned snapshots either */
+    recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     if (!must_wait && recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
         start_empty(recovery, grid, &survey);
-    if (must_wait || (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey))) {
+    if (must_wait ||
+        (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey))) {
         survey_close(&survey);
         return;
     }
     survey_query_all(&survey, false, &recovery->stopping);
     recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
-    bool chooses = decision.step == DECIDE_START_EMPTY || (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
+    bool chooses = decision.step == DECIDE_START_EMPTY ||
+                   (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
     if (chooses || (decision.step == DECIDE_WATCH && !survey.nodes[decision.node].restoring)) {
         survey_query_after_total_loss(&survey, recovery->options.config, &recovery->stopping);
         decision = decide(survey.nodes, survey.count, recovery->options.node);
     }
     recovery->is_at_mark = survey.nodes[recovery->options.node].journal_round != 0;
-    bool handled = decision.step == DECIDE_ASK_OPERATOR && (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
+    bool handled = decision.step == DECIDE_ASK_OPERATOR &&
+                   (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
     if (!is_stopped(recovery) && !handled)
         apply_decision(recovery, grid, &survey, decision);
     survey_close(&survey);
@@ -496,9 +550,10 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
 
 /* ---- operator's choices ---- */
 
-/** Flags the non-serving nodes in `lost` and returns their count. If `memory` is set, ignores nodes that only have an interrupted restore. Sets
- *  *unreachable_node to the first node that does not respond, or to the node count. */
-static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost, uint32_t *unreachable_node)
+/** Flags the non-serving nodes in `lost` and returns their count. If `memory` is set, ignores nodes that only have an
+ *  interrupted restore. Sets *unreachable_node to the first node that does not respond, or to the node count. */
+static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost,
+                                uint32_t *unreachable_node)
 {
     struct survey survey;
     uint32_t count = 0;
@@ -507,7 +562,8 @@ static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, b
         return 0;
     (memory ? survey_query_each : survey_wait_for_unserved)(&survey, &recovery->stopping);
     for (uint32_t i = 0; i < survey.count; i++) {
-        lost[i] = survey.nodes[i].answered && survey.nodes[i].data_state != DECIDE_SERVED && (survey.nodes[i].lost || !memory);
+        lost[i] = survey.nodes[i].answered && survey.nodes[i].data_state != DECIDE_SERVED &&
+                  (survey.nodes[i].lost || !memory);
         count += lost[i];
         *unreachable_node = !survey.nodes[i].answered && i < *unreachable_node ? i : *unreachable_node;
     }
@@ -516,35 +572,43 @@ static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, b
     return count;
 }
 
-/** Fails the recovery order because a node is unreachable. That may be the lost node itself, on a new machine whose address this node does not know. */
+/** Fails the recovery order because a node is unreachable. That may be the lost node itself, on a new machine whose
+ *  address this node does not know. */
 static void fail_unreachable(struct recovery *recovery, struct mcomp *grid, uint32_t node)
 {
     char reason[ERR_TEXT_BYTES];
-    snprintf(reason, sizeof reason, "node %" PRIu32 " does not reach node %" PRIu32 " at %s: check the network, and this address in its mcomp.cfg",
+    snprintf(reason, sizeof reason,
+             "node %" PRIu32 " does not reach node %" PRIu32
+             " at %s: check the network, and this address in its mcomp.cfg",
              recovery->options.node, node, mcomp_node_address(grid, node));
     log_line(LOG_WARN, "recover", "fail", "", "%s", reason);
     set_failure(recovery, reason);
 }
 
 /** Runs the restore for a recovery order. `source` is the snapshot, or NULL to restore zeros. */
-static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order, const struct recovery_source *source)
+static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order,
+                              const struct recovery_source *source)
 {
     struct restore_plan plan = {.grid = grid, .lost = order->choice != MCOMP_RECOVER_REWIND};
     char what[RECOVERY_TEXT_BYTES];
     bool all = order->choice == MCOMP_RECOVER_REWIND || order->choice == MCOMP_RECOVER_ALL;
     bool unchanged = order->choice == MCOMP_RECOVER_UNCHANGED;
     bool *only = calloc(GRID_NODES_MAX, sizeof *only);
-    uint32_t unreachable_node = 0, lost = only ? find_lost_nodes(recovery, grid, unchanged, only, &unreachable_node) : 0;
+    uint32_t unreachable_node = 0,
+             lost = only ? find_lost_nodes(recovery, grid, unchanged, only, &unreachable_node) : 0;
     if (!only)
         set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
-    plan.follows_migrations = !all && (source || (only && only[mcomp_nodes(grid) - 1])); /* an earlier recovery may have adjusted even unchanged nodes */
-    plan.skips_silent_nodes = !source || !recovery->any_serves || recovery->options.config->migration == CONFIG_MIGRATION_OFF;
+    /* an earlier recovery may have adjusted even unchanged nodes */
+    plan.follows_migrations = !all && (source || (only && only[mcomp_nodes(grid) - 1]));
+    plan.skips_silent_nodes =
+        !source || !recovery->any_serves || recovery->options.config->migration == CONFIG_MIGRATION_OFF;
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = (all ? survey_count_nodes(grid) : lost) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);
     if (only && (all || lost > 0)) {
-        log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->description, unchanged ? "; what was written to them after it is gone" : "");
+        log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->description,
+                 unchanged ? "; what was written to them after it is gone" : "");
         (void)run_plan(recovery, &plan, source ? &source->snapshot : NULL, RESTORE_FULL, 0);
     } else if (only && unreachable_node < survey_count_nodes(grid)) {
         fail_unreachable(recovery, grid, unreachable_node);
@@ -573,7 +637,8 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
         if (other_process_has_journal(recovery->options.config) && !is_closed(recovery))
             set_failure(recovery, "the node has its data");
-        else if (other_process_has_journal(recovery->options.config) && other_process_accept_copy(&recovery->other, &error) != MCOMP_OK)
+        else if (other_process_has_journal(recovery->options.config) &&
+                 other_process_accept_copy(&recovery->other, &error) != MCOMP_OK)
             set_failure(recovery, error.text);
         else
             replay_own_journal(recovery, grid);
@@ -586,7 +651,8 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
     recovery_find_snapshot(recovery, &source);
     if (!source.snapshot.round || source.snapshot.identity != order->snapshot_id) {
         set_failure(recovery, "the snapshot is gone, or there is a newer one now: check again");
-    } else if (local_snapshots_check_nodes(recovery->options.config, &source.snapshot, survey_count_nodes(grid), &err) != MCOMP_OK) {
+    } else if (local_snapshots_check_nodes(recovery->options.config, &source.snapshot, survey_count_nodes(grid),
+                                           &err) != MCOMP_OK) {
         set_failure(recovery, err.text);
     } else if (source.on_other_process) {
         recovery->description = "as chosen, nodes are restored from a snapshot";
@@ -611,7 +677,9 @@ static bool wait_for_work(struct recovery *recovery, uint64_t pause_ns, struct r
 {
     bool had_snapshot = recovery->options.had_snapshot(recovery->options.arg, false);
     bool closed = is_closed(recovery);
-    uint64_t until_ns = clock_mono_ns() + (closed ? pause_ns : recovery->recheck_ns ? recovery->recheck_ns : SNAPSHOT_PAUSE_NS);
+    uint64_t until_ns = clock_mono_ns() + (closed                 ? pause_ns
+                                           : recovery->recheck_ns ? recovery->recheck_ns
+                                                                  : SNAPSHOT_PAUSE_NS);
     pthread_mutex_lock(&recovery->lock);
     while (!is_stopped(recovery) && !recovery->order.choice && !recovery->woken) {
         bool idle = !closed && had_snapshot && !recovery->recheck_ns;
@@ -651,7 +719,8 @@ static void *recovery_main(void *arg)
             recovery->recheck_ns = is_serving(recovery) ? options->recheck_empty_start(options->arg) : 0;
             continue;
         }
-        if (survey_connect(&grid, options->config, options->node, options->second, options->listen_at, &error) != MCOMP_OK) {
+        if (survey_connect(&grid, options->config, options->node, options->second, options->listen_at, &error) !=
+            MCOMP_OK) {
             log_status(recovery, "it cannot ask the other nodes: %s", error.text);
         } else if (order.choice) {
             execute_order(recovery, grid, &order);
@@ -763,15 +832,18 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
     source->on_other_process = other_process_merge_snapshot(&report, &source->snapshot);
 }
 
-enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t snapshot_id, struct err *err)
+enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t snapshot_id,
+                                  struct err *err)
 {
     struct recovery_source source;
     if (choice != MCOMP_RECOVER_EMPTY && choice != MCOMP_RECOVER_JOURNAL) {
         recovery_find_snapshot(recovery, &source);
         if (!source.snapshot.round)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has no snapshot that can be used", recovery->options.node);
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has no snapshot that can be used",
+                           recovery->options.node);
         if (source.snapshot.identity != snapshot_id)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot of node %" PRIu32 " has been replaced by a newer one: check again",
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "the newest snapshot of node %" PRIu32 " has been replaced by a newer one: check again",
                            recovery->options.node);
     }
     pthread_mutex_lock(&recovery->lock);
@@ -785,7 +857,9 @@ enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_
     pthread_cond_signal(&recovery->changed);
     pthread_mutex_unlock(&recovery->lock);
     if (!free_now && !same)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " is carrying out another choice: wait until it is done", recovery->options.node);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "node %" PRIu32 " is carrying out another choice: wait until it is done",
+                       recovery->options.node);
     return MCOMP_OK;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests pass through a gate (storage/segment/gate.h). Once it is closed and drained, no request is touching the data or can start to. One mutex protects
- * everything else. Code inside the gate never takes that mutex, so it is safe to drain the gate while holding it. */
+/* Requests pass through a gate (storage/segment/gate.h). Once it is closed and drained, no request is touching the data
+ * or can start to. One mutex protects everything else. Code inside the gate never takes that mutex, so it is safe to
+ * drain the gate while holding it. */
 #include "server/recovery/restore_gate.h"
 
 #include <inttypes.h>
@@ -17,31 +18,34 @@
 #include "storage/segment/gate.h"
 #include "storage/segment/node_count.h"
 
-#define IDLE_TIMEOUT_NS UINT64_C(60000000000) /* idle time after which another restore may take over, even if the connection is open */
+/* idle time after which another restore may take over, even if the connection is open */
+#define IDLE_TIMEOUT_NS UINT64_C(60000000000)
 #define WORD_PAGES 64u
 
 /** Advice for resolving an interrupted restore. */
-#define RESTORE_ADVICE "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")"
+#define RESTORE_ADVICE \
+    "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")"
 
 struct restore_gate {
     struct segment *segment; /* borrowed */
     uint64_t pages;          /* segment size in pages */
     struct gate gate;
-    _Atomic uint32_t calls;  /* futex, signalled when a request leaves the closed gate */
-    pthread_mutex_t lock;    /* protects the fields below, and closing, draining and opening the gate */
-    pthread_cond_t idle;     /* signalled when `storing` drops to 0 */
+    _Atomic uint32_t calls;         /* futex, signalled when a request leaves the closed gate */
+    pthread_mutex_t lock;           /* protects the fields below, and closing, draining and opening the gate */
+    pthread_cond_t idle;            /* signalled when `storing` drops to 0 */
     struct segment_restore session; /* the current restore; id 0 if none */
-    bool lost;               /* the session replaces lost memory */
-    bool changed;            /* the session may have modified data, and the segment records that */
-    uint64_t used_ns;        /* monotonic time of the session's last activity */
-    uint64_t *stored;        /* owned; bitmap of the pages that the session has stored */
+    bool lost;                      /* the session replaces lost memory */
+    bool changed;                   /* the session may have modified data, and the segment records that */
+    uint64_t used_ns;               /* monotonic time of the session's last activity */
+    uint64_t *stored;               /* owned; bitmap of the pages that the session has stored */
     uint64_t stored_pages;
-    uint32_t storing;        /* restore_gate_store() calls that are writing without the lock */
+    uint32_t storing; /* restore_gate_store() calls that are writing without the lock */
     LIST_HEAD(, restore_gate_claim) claims;
     char status[RESTORE_STATUS_BYTES];
 };
 
-enum mcomp_status restore_gate_open(struct restore_gate **out, struct segment *segment, uint32_t writers, struct err *err)
+enum mcomp_status restore_gate_open(struct restore_gate **out, struct segment *segment, uint32_t writers,
+                                    struct err *err)
 {
     struct segment_restore last;
     struct restore_gate *gate = calloc(1, sizeof *gate);
@@ -176,7 +180,8 @@ void restore_gate_unclaim(struct restore_gate *gate, struct restore_gate_claim *
 /* ---- starting a restore ---- */
 
 /** Returns an error if the restore cannot start now. */
-static enum mcomp_status check_begin_locked(const struct restore_gate *gate, const struct segment_restore *params, bool lost, struct err *err)
+static enum mcomp_status check_begin_locked(const struct restore_gate *gate, const struct segment_restore *params,
+                                            bool lost, struct err *err)
 {
     struct segment_restore last;
     bool live;
@@ -184,18 +189,27 @@ static enum mcomp_status check_begin_locked(const struct restore_gate *gate, con
     if (!is_claimed_locked(gate, params->id))
         return err_set(err, MCOMP_UNAVAILABLE, "the client disconnected");
     if (params->node_count < segment_node_count(gate->segment) && !DEFECT(RESTORE_OMITS_NODE))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and this restore would leave some out: run it again, with a "
-                       "version of mcomp that knows added nodes", segment_node_count(gate->segment));
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the grid has grown to %" PRIu32
+                       " nodes, and this restore would leave some out: run it again, with a "
+                       "version of mcomp that knows added nodes",
+                       segment_node_count(gate->segment));
     if (lost && state == SEGMENT_RESTORE_NONE)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is serving its data: it has lost nothing");
     if (last.id == params->id && state != SEGMENT_RESTORE_PART)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is already complete here: a new one needs its own restore_id", params->id);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "restore %016" PRIx64 " is already complete here: a new one needs its own restore_id",
+                       params->id);
     if (gate->session.id != params->id && has_active_restore_locked(gate))
-        return err_set(err, MCOMP_UNAVAILABLE, "another restore is in progress, of the snapshot of round %08" PRIx32 ": wait until it completes, or stop it",
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "another restore is in progress, of the snapshot of round %08" PRIx32
+                       ": wait until it completes, or stop it",
                        gate->session.round);
     uint32_t round = segment_last_cut(gate->segment, &live);
     if (segment_is_frozen(gate->segment) || live)
-        return err_set(err, MCOMP_UNAVAILABLE, "a snapshot is being taken (the last cut is of round %08" PRIx32 "): a restore must wait until it completes",
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "a snapshot is being taken (the last cut is of round %08" PRIx32
+                       "): a restore must wait until it completes",
                        round);
     return MCOMP_OK;
 }
@@ -229,11 +243,13 @@ static enum mcomp_status begin_locked(struct restore_gate *gate, const struct se
     return MCOMP_OK;
 }
 
-enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct segment_restore *params, bool lost, struct err *err)
+enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct segment_restore *params, bool lost,
+                                     struct err *err)
 {
     pthread_mutex_lock(&gate->lock);
     enum mcomp_status code = check_begin_locked(gate, params, lost, err);
-    while (code == MCOMP_OK && gate->session.id != params->id && gate->storing > 0) { /* wait until the replaced restore session has finished its writes */
+    /* wait until the replaced restore session has finished its writes */
+    while (code == MCOMP_OK && gate->session.id != params->id && gate->storing > 0) {
         pthread_cond_wait(&gate->idle, &gate->lock);
         code = check_begin_locked(gate, params, lost, err);
     }
@@ -267,7 +283,9 @@ bool restore_gate_report_loss(struct restore_gate *gate, bool *lost)
 static enum mcomp_status no_such_restore(uint64_t id, struct err *err)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION,
-                   "restore %016" PRIx64 " is not in progress here: it was not started, has ended, or the server has been restarted since", id);
+                   "restore %016" PRIx64
+                   " is not in progress here: it was not started, has ended, or the server has been restarted since",
+                   id);
 }
 
 /** Returns true if `id` is the current session and it still accepts data. */
@@ -292,8 +310,8 @@ static void mark_stored_locked(struct restore_gate *gate, uint64_t offset, uint6
     }
 }
 
-enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uint64_t offset, uint64_t length, const void *data, uint64_t zero_bytes,
-                                     bool try, bool *busy, struct err *err)
+enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uint64_t offset, uint64_t length,
+                                     const void *data, uint64_t zero_bytes, bool try, bool *busy, struct err *err)
 {
     *busy = false;
     pthread_mutex_lock(&gate->lock);
@@ -330,7 +348,8 @@ static enum mcomp_status complete_locked(struct restore_gate *gate, uint64_t id,
     if (!accepts_data_locked(gate, id))
         return no_such_restore(id, err);
     if (gate->stored_pages != gate->pages || gate->storing > 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%" PRIu64 " of %" PRIu64 " pages of this node were not sent, or are still on their way",
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%" PRIu64 " of %" PRIu64 " pages of this node were not sent, or are still on their way",
                        gate->pages - gate->stored_pages, gate->pages);
     gate->used_ns = clock_mono_ns();
     segment_restore_complete(gate->segment);
@@ -346,7 +365,8 @@ enum mcomp_status restore_gate_complete(struct restore_gate *gate, uint64_t id, 
     return code;
 }
 
-static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bool *manual, struct segment_restore *restore, struct err *err)
+static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bool *manual,
+                                      struct segment_restore *restore, struct err *err)
 {
     struct segment_restore last;
     *manual = false;
@@ -368,7 +388,8 @@ static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bo
     return MCOMP_OK;
 }
 
-enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, bool *manual, struct segment_restore *restore, struct err *err)
+enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, bool *manual,
+                                     struct segment_restore *restore, struct err *err)
 {
     pthread_mutex_lock(&gate->lock);
     enum mcomp_status code = serve_locked(gate, id, manual, restore, err);
@@ -414,9 +435,11 @@ static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s
 {
     char when[CLOCK_TEXT_BYTES], status[RESTORE_STATUS_BYTES];
     restore_gate_get_status(gate, status);
-    snprintf(text, RESTORE_REASON_BYTES, "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
+    snprintf(text, RESTORE_REASON_BYTES,
+             "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
              "data is restored: %s",
-             clock_format_utc((uint64_t)lost_s * 1000000000u, when), status[0] ? status : "it will ask the other nodes what they have");
+             clock_format_utc((uint64_t)lost_s * 1000000000u, when),
+             status[0] ? status : "it will ask the other nodes what they have");
     return text;
 }
 
@@ -432,13 +455,19 @@ const char *restore_gate_format_reason(struct restore_gate *gate, char text[REST
     if (lost_s && !alive)
         return format_lost_reason(gate, lost_s, text);
     if (alive)
-        snprintf(text, RESTORE_REASON_BYTES, "the node is being restored from the snapshot of round %08" PRIx32 ", and serves when that is done; if it is "
-                 "interrupted, " RESTORE_ADVICE, round);
+        snprintf(text, RESTORE_REASON_BYTES,
+                 "the node is being restored from the snapshot of round %08" PRIx32
+                 ", and serves when that is done; if it is "
+                 "interrupted, " RESTORE_ADVICE,
+                 round);
     else if (state == SEGMENT_RESTORE_COMPLETE)
-        snprintf(text, RESTORE_REASON_BYTES, "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
-                 "file again, which finishes it, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")");
+        snprintf(
+            text, RESTORE_REASON_BYTES,
+            "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
+            "file again, which finishes it, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")");
     else if (state == SEGMENT_RESTORE_PART)
-        snprintf(text, RESTORE_REASON_BYTES, "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
+        snprintf(text, RESTORE_REASON_BYTES,
+                 "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
     else
         snprintf(text, RESTORE_REASON_BYTES, "a restore of the node began or ended just now");
     return text;
@@ -456,9 +485,9 @@ void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult
     uint32_t lost_s = segment_lost_s(gate->segment);
     bool lost = lost_s && state == SEGMENT_RESTORE_PART && !alive;
     result->lost_ns = (uint64_t)lost_s * 1000000000u;
-    result->restore_state = begun                              ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN
-                            : lost                             ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_LOST
-                            : state == SEGMENT_RESTORE_PART    ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART
+    result->restore_state = begun                               ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN
+                            : lost                              ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_LOST
+                            : state == SEGMENT_RESTORE_PART     ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART
                             : state == SEGMENT_RESTORE_COMPLETE ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE
                                                                 : MCOMP__V1__RESTORE_STATE__RESTORE_STATE_UNSPECIFIED;
     result->restore_id = last.id;

@@ -22,7 +22,8 @@
 #define LAST_LINE "crc32c "
 #define LAST_LINE_BYTES (sizeof LAST_LINE - 1 + 8 + 1)
 
-static const char *format_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node, const char *suffix)
+static const char *format_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node,
+                               const char *suffix)
 {
     int bytes = snprintf(path, STATE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~STATE_FILE_SECOND,
                          node & STATE_FILE_SECOND ? ".second" : "", suffix);
@@ -82,7 +83,8 @@ static void parse_fields(struct state_file *contents, const char *text)
 static bool parse_file(struct state_file *contents, const char *text, size_t bytes)
 {
     char expected[LAST_LINE_BYTES + 1];
-    if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes || strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
+    if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes ||
+        strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
         return false;
     size_t body = bytes - LAST_LINE_BYTES;
     snprintf(expected, sizeof expected, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, body));
@@ -92,7 +94,8 @@ static bool parse_file(struct state_file *contents, const char *text, size_t byt
     return true;
 }
 
-enum state_file_status state_file_read(const char *dir, const char *grid, uint32_t node, struct state_file *contents, struct err *err)
+enum state_file_status state_file_read(const char *dir, const char *grid, uint32_t node, struct state_file *contents,
+                                       struct err *err)
 {
     char path[STATE_PATH_BYTES], text[FILE_BYTES_MAX + 1];
     struct stat st;
@@ -121,24 +124,30 @@ enum state_file_status state_file_read(const char *dir, const char *grid, uint32
 
 /* ---- writing ---- */
 
-enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t node, const struct state_file *contents, struct err *err)
+enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t node, const struct state_file *contents,
+                                   struct err *err)
 {
     char path[STATE_PATH_BYTES], text[1024];
-    int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", contents->segment_id, contents->snapshots ? SNAPSHOTS : "\n");
+    int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", contents->segment_id,
+                        contents->snapshots ? SNAPSHOTS : "\n");
     if (contents->empty_start_ns)
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", contents->empty_start_ns);
     if (contents->journal)
         body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", contents->journal);
     if (contents->lock_number)
-        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n", contents->lock_number, contents->lock_segment);
+        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n",
+                         contents->lock_number, contents->lock_segment);
     if (contents->journal_position)
-        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", contents->journal_position);
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n",
+                         contents->journal_position);
     if (contents->rollback.round)
-        body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", contents->rollback.file, contents->rollback.round);
+        body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n",
+                         contents->rollback.file, contents->rollback.round);
     for (size_t i = 0; i < STATE_STARTS_MAX && contents->start[i].file; i++)
-        body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", contents->start[i].file,
-                         contents->start[i].path);
-    int end = snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
+        body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n",
+                         contents->start[i].file, contents->start[i].path);
+    int end =
+        snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
     state_file_path(path, dir, grid, node);
     enum mcomp_status code = durable_file_write(dir, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
     if (code == MCOMP_OK)
@@ -165,7 +174,8 @@ enum mcomp_status state_file_remove(const char *dir, const char *grid, uint32_t 
 /** Formats the grid's shape, since a reset applies only to the same shape. Returns the length. */
 static size_t format_shape(char text[SHAPE_BYTES], const struct config *config)
 {
-    return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size, config->nodes);
+    return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size,
+                            config->nodes);
 }
 
 enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A node's state file records that the node has data, and which segment holds it. The file survives a reboot, so a server that finds it without a segment
- *  knows that data was lost. A first start finds neither.
+/** A node's state file records that the node has data, and which segment holds it. The file survives a reboot, so a
+ *  server that finds it without a segment knows that data was lost. A first start finds neither.
  *
- *  The file is DIRECTORY/GRID.NODE.memory or GRID.NODE.second.memory, and has a few lines of text with a CRC-32C. These functions block on file I/O. Calls
- *  for the same node must be serialized. */
+ *  The file is DIRECTORY/GRID.NODE.memory or GRID.NODE.second.memory, and has a few lines of text with a CRC-32C. These
+ *  functions block on file I/O. Calls for the same node must be serialized. */
 #ifndef SERVER_RECOVERY_STATE_FILE_H
 #define SERVER_RECOVERY_STATE_FILE_H
 
@@ -32,37 +32,41 @@ struct rollback {
 
 struct state_file {
     struct rollback rollback;
-    uint64_t snapshots;      /* 1 if this machine's snapshot directory ever held a snapshot */
-    uint64_t segment_id;     /* the segment that holds the data, or held it until it was lost */
-    uint64_t empty_start_ns; /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
-    uint64_t journal;        /* id of the node's journal, or 0 if none */
+    uint64_t snapshots;        /* 1 if this machine's snapshot directory ever held a snapshot */
+    uint64_t segment_id;       /* the segment that holds the data, or held it until it was lost */
+    uint64_t empty_start_ns;   /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
+    uint64_t journal;          /* id of the node's journal, or 0 if none */
     uint64_t journal_position; /* the journal had all records before this position; a shorter file is an old copy */
-    uint64_t lock_number;  /* upper bound on the lock numbers issued, or 0 if none were */
-    uint64_t lock_segment; /* id of the segment that has the exact number */
+    uint64_t lock_number;      /* upper bound on the lock numbers issued, or 0 if none were */
+    uint64_t lock_segment;     /* id of the segment that has the exact number */
     struct start_snapshot start[STATE_STARTS_MAX]; /* most recent first */
 };
 
 enum state_file_status {
-    STATE_FILE_NONE,    /* no file: the node never had data, or was reset */
+    STATE_FILE_NONE, /* no file: the node never had data, or was reset */
     STATE_FILE_VALID,
     STATE_FILE_DAMAGED, /* the file exists, so the node had data; the output is zeroed, and err has the reason */
     STATE_FILE_UNKNOWN  /* the directory cannot be searched; err has the reason */
 };
 
-enum state_file_status state_file_read(const char *directory, const char *grid, uint32_t node, struct state_file *contents, struct err *err);
+enum state_file_status state_file_read(const char *directory, const char *grid, uint32_t node,
+                                       struct state_file *contents, struct err *err);
 
-/** Creates or replaces the state file atomically and durably, creating the directory if needed. Errors: those of open(2), write(2), fsync(2) and rename(2),
- *  with the path. */
-MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char *grid, uint32_t node, const struct state_file *contents, struct err *err);
+/** Creates or replaces the state file atomically and durably, creating the directory if needed. Errors: those of
+ *  open(2), write(2), fsync(2) and rename(2), with the path. */
+MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char *grid, uint32_t node,
+                                              const struct state_file *contents, struct err *err);
 
-/** Hard-links a damaged state file as GRID.NODE.memory.damaged, so that state_file_write() does not destroy it. Best effort. */
+/** Hard-links a damaged state file as GRID.NODE.memory.damaged, so that state_file_write() does not destroy it. Best
+ *  effort. */
 void state_file_preserve_damaged(const char *directory, const char *grid, uint32_t node);
 
 /** Deletes the state file, as if the node never had data. Succeeds if there is none. Errors: those of unlink(2). */
 MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
 
-/** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current shape. The next state file removes
- *  that marker. Does nothing if the directory is missing. Errors: see state_file_write(). */
+/** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current
+ *  shape. The next state file removes that marker. Does nothing if the directory is missing. Errors: see
+ *  state_file_write(). */
 MUST_CHECK enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err);
 bool state_file_was_reset(const struct config *config, uint32_t node);
 

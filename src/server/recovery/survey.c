@@ -42,22 +42,25 @@ static bool is_local_endpoint(const struct config_endpoint *endpoint, const stru
 }
 
 /** Writes the part of the configuration that a client needs. */
-static void put_config(FILE *out, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at)
+static void put_config(FILE *out, const struct config *config, uint32_t self, bool second,
+                       const struct config_endpoint *listen_at)
 {
     uint32_t count = config_node_count(config);
     bool taken = false; /* the configuration gives our local address to another process */
     for (uint32_t i = 0; i < count; i++)
         taken = taken || ((i != self || second) && is_local_endpoint(&config->node[i].address, listen_at)) ||
                 ((i != self || !second) && is_local_endpoint(&config->node[i].second_address, listen_at));
-    fprintf(out, "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n", config->grid, config->segment_size,
-            config->nodes, config->server.max_message);
+    fprintf(out,
+            "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n",
+            config->grid, config->segment_size, config->nodes, config->server.max_message);
     if (config->security.on)
         fputs("security { }\n", out); /* the credential files come from the environment */
     for (uint32_t i = 0; i < count; i++) {
         const struct config_node *node = &config->node[i];
         bool is_self = i == self && !taken, home = is_self && !second;
         fprintf(out, "%s %" PRIu32 " {", i < config->nodes ? "node" : "added_node", i);
-        put_endpoint(out, "address", home ? local_host(listen_at) : node->address.host, home ? listen_at->port : node->address.port);
+        put_endpoint(out, "address", home ? local_host(listen_at) : node->address.host,
+                     home ? listen_at->port : node->address.port);
         if (node->second_address.port)
             put_endpoint(out, "second_address", is_self && second ? local_host(listen_at) : node->second_address.host,
                          is_self && second ? listen_at->port : node->second_address.port);
@@ -75,11 +78,14 @@ static enum mcomp_status fail_file(struct mcomp_error *error, int reason)
     return error->status;
 }
 
-/** Opens a client with the configuration from put_config(). `side` selects the home processes (0), the second processes (1), or normal routing (-1). */
-static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t attempt_ms, const struct config *config, uint32_t self, bool second,
-                                    const struct config_endpoint *listen_at, struct mcomp_error *error)
+/** Opens a client with the configuration from put_config(). `side` selects the home processes (0), the second processes
+ *  (1), or normal routing (-1). */
+static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t attempt_ms, const struct config *config,
+                                    uint32_t self, bool second, const struct config_endpoint *listen_at,
+                                    struct mcomp_error *error)
 {
-    const struct mcomp_options options = {.client_name = CLIENT_NAME, .timeout_ms = REPLY_TIMEOUT_MS, .connect_timeout_ms = attempt_ms};
+    const struct mcomp_options options = {
+        .client_name = CLIENT_NAME, .timeout_ms = REPLY_TIMEOUT_MS, .connect_timeout_ms = attempt_ms};
     char path[64];
     *grid = NULL;
     int fd = memfd_create("mcomp.cfg", MFD_CLOEXEC);
@@ -97,33 +103,38 @@ static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t atte
         return fail_file(error, reason);
     }
     snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-    enum mcomp_status status = side < 0 ? mcomp_open(grid, path, &options, error) : mcomp_open_processes(grid, path, side, &options, error);
+    enum mcomp_status status =
+        side < 0 ? mcomp_open(grid, path, &options, error) : mcomp_open_processes(grid, path, side, &options, error);
     fclose(out);
     return status;
 }
 
-enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at,
-                                 struct mcomp_error *error)
+enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
+                                 const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
     return connect_to(grid, -1, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
 }
 
-enum mcomp_status survey_connect_with_timeout(struct mcomp **grid, uint32_t tls_attempt_ms, const struct config *config, uint32_t self, bool second,
-                                              const struct config_endpoint *listen_at, struct mcomp_error *error)
+enum mcomp_status survey_connect_with_timeout(struct mcomp **grid, uint32_t tls_attempt_ms, const struct config *config,
+                                              uint32_t self, bool second, const struct config_endpoint *listen_at,
+                                              struct mcomp_error *error)
 {
-    return connect_to(grid, -1, config->security.on ? tls_attempt_ms : REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
+    return connect_to(grid, -1, config->security.on ? tls_attempt_ms : REPLY_TIMEOUT_MS, config, self, second,
+                      listen_at, error);
 }
 
-enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self, bool second,
-                                      const struct config_endpoint *listen_at, struct mcomp_error *error)
+enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self,
+                                      bool second, const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
     return connect_to(grid, side, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
 }
 
-enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error)
+enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
+                                       struct mcomp_error *error)
 {
     const struct config_node *node = &config->node[self];
-    return connect_to(grid, !second, REPLY_TIMEOUT_MS, config, self, second, second ? &node->second_address : &node->address, error);
+    return connect_to(grid, !second, REPLY_TIMEOUT_MS, config, self, second,
+                      second ? &node->second_address : &node->address, error);
 }
 
 uint32_t survey_count_nodes(const struct mcomp *grid)
@@ -177,7 +188,8 @@ static void set_problem(struct survey *survey, const char *problem)
         snprintf(survey->problem, sizeof survey->problem, "%s", problem);
 }
 
-/** Queries a release 0.1 server. It does not detect lost memory or report its snapshots, so assume that it may have some. */
+/** Queries a release 0.1 server. It does not detect lost memory or report its snapshots, so assume that it may have
+ *  some. */
 static enum mcomp_status query_old_server(struct survey *survey, uint32_t node, bool scan)
 {
     struct mcomp_node_status report;
@@ -202,7 +214,8 @@ static bool query_marks(struct survey *survey, uint32_t node)
     if (mcomp_node_marks(survey->grid, node, marks, &count, REPLY_TIMEOUT_MS, &survey->error) != MCOMP_OK)
         return false;
     for (to->mark_count = 0; to->mark_count < count; to->mark_count++)
-        to->mark[to->mark_count] = (struct decide_mark){marks[to->mark_count].first_ns, marks[to->mark_count].last_ns, marks[to->mark_count].later_ns};
+        to->mark[to->mark_count] = (struct decide_mark){marks[to->mark_count].first_ns, marks[to->mark_count].last_ns,
+                                                        marks[to->mark_count].later_ns};
     return true;
 }
 
@@ -211,7 +224,8 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
     struct mcomp_recovery report;
     survey->nodes[node] = (struct decide_node){0};
     enum mcomp_status status =
-        scan ? mcomp_node_recovery_back(survey->grid, node, survey->rollback.file, (uint32_t)survey->rollback.round, &report, SCAN_TIMEOUT_MS, &survey->error)
+        scan ? mcomp_node_recovery_back(survey->grid, node, survey->rollback.file, (uint32_t)survey->rollback.round,
+                                        &report, SCAN_TIMEOUT_MS, &survey->error)
              : mcomp_node_recovery(survey->grid, node, 0, &report, REPLY_TIMEOUT_MS, &survey->error);
     if (status == MCOMP_UNIMPLEMENTED)
         return query_old_server(survey, node, scan) == MCOMP_OK;
@@ -261,7 +275,9 @@ void survey_query_after_total_loss(struct survey *survey, const struct config *c
     survey_query_all(survey, true, stop);
     if (survey->rollback.file && config->node[0].snapshot_address.host[0]) {
         survey->nodes[0].has_snapshot_problem = true; /* matters only if no node has a usable snapshot */
-        set_problem(survey, "the data came from a restore, and no snapshot was taken since; 'mcomp snapshot restore FILE' restores it again");
+        set_problem(
+            survey,
+            "the data came from a restore, and no snapshot was taken since; 'mcomp snapshot restore FILE' restores it again");
     }
 }
 

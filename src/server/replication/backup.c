@@ -37,15 +37,16 @@ typedef Mcomp__Copies__V1__Records Records;
 struct backup_conn {
     LIST_ENTRY(backup_conn) link;
     struct backup *backup; /* borrowed */
-    uint64_t number;           /* Unique ID of the connection. */
-    bool is_excess;            /* Over max_connections: a client is disconnected after one reply. */
+    uint64_t number;       /* Unique ID of the connection. */
+    bool is_excess;        /* Over max_connections: a client is disconnected after one reply. */
     struct stream stream;
 };
 
 /* ---- records ---- */
 
 /** Builds a response for a client. `which` gives the type of `result`. */
-static struct outgoing *build_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
+static struct outgoing *build_response(uint64_t id, enum mcomp_status code, const char *text,
+                                       Mcomp__V1__Response__ResultCase which, void *result)
 {
     Mcomp__V1__Response response = wire_response_ok(id, which, result);
     response.status = wire_status_put(code);
@@ -59,7 +60,8 @@ static struct outgoing *build_error(uint64_t id, enum mcomp_status code, const c
     return build_response(id, code, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
 }
 
-/** Checks that the sender is the primary named in the council's table. Records from any other process would corrupt the copy. */
+/** Checks that the sender is the primary named in the council's table. Records from any other process would corrupt the
+ *  copy. */
 static enum mcomp_status check_sender(const struct backup_conn *conn, const Records *records, struct err *err)
 {
     const struct backup *backup = conn->backup;
@@ -67,19 +69,24 @@ static enum mcomp_status check_sender(const struct backup_conn *conn, const Reco
     const Mcomp__Copies__V1__Sender *sender = records->sender;
     const struct identity *identity = channel_peer(&conn->stream.channel);
     if (identity && (identity->role != IDENTITY_NODE || identity->node != backup->node))
-        return err_set(err, MCOMP_PERMISSION_DENIED, "only the other process of node %" PRIu32 " may send records", backup->node);
+        return err_set(err, MCOMP_PERMISSION_DENIED, "only the other process of node %" PRIu32 " may send records",
+                       backup->node);
     if (strcmp(sender->grid, config->grid) != 0 || sender->node != backup->node || sender->nodes != config->nodes ||
         sender->segment_size != config->segment_size || sender->second == (backup->side == COUNCIL_SECOND))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "this is the %s process of node %" PRIu32 " of grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the "
-                       "same mcomp.cfg", backup->side == COUNCIL_SECOND ? "second" : "home", backup->node, config->grid, config->nodes,
+                       "this is the %s process of node %" PRIu32 " of grid \"%s\", with %" PRIu32 " nodes of %" PRIu64
+                       " bytes: give all processes the "
+                       "same mcomp.cfg",
+                       backup->side == COUNCIL_SECOND ? "second" : "home", backup->node, config->grid, config->nodes,
                        config->segment_size);
     if (!backup->segment && backup->wait_reason[0])
         return err_set(err, MCOMP_UNAVAILABLE, "%s", backup->wait_reason);
     if (!backup->segment || sender->row > backup->row.entry)
-        return err_set(err, MCOMP_UNAVAILABLE, "this process does not know yet which process serves the node; try again");
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "this process does not know yet which process serves the node; try again");
     if (records->reign != backup->row.primary_epoch)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node has another primary now, or the same one in another epoch");
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the node has another primary now, or the same one in another epoch");
     return MCOMP_OK;
 }
 
@@ -89,14 +96,16 @@ static void clear_partner(struct backup_conn *conn)
         conn->backup->partner = NULL;
 }
 
-/** Makes this the primary's only connection. Delayed messages on an older one could otherwise restart a resync that has completed. */
+/** Makes this the primary's only connection. Delayed messages on an older one could otherwise restart a resync that has
+ *  completed. */
 static void set_partner(struct backup_conn *conn)
 {
     struct backup *backup = conn->backup;
     if (backup->partner)
         stream_close(&backup->partner->stream); /* sweep_cb() frees it */
     backup->partner = conn;
-    conn->stream.frame_limit = server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
+    conn->stream.frame_limit =
+        server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
 }
 
 static enum mcomp_status apply_records(struct backup_conn *conn, const Records *records, struct err *err)
@@ -113,7 +122,8 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         if (code == MCOMP_OK)
             set_partner(conn);
     } else if (backup->partner != conn) {
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the source of the records");
+        code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the first message of a connection must identify the source of the records");
     }
     if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.primary_epoch))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not from the primary's epoch");
@@ -122,7 +132,8 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
     if (code == MCOMP_OK && !records->sender)
         code = backup_journal_receive(&backup->journal, records, err);
     if (code == MCOMP_OK && records->records.len > 0)
-        code = segment_apply(backup->segment, records->reign, records->first, records->records.data, records->records.len, err);
+        code = segment_apply(backup->segment, records->reign, records->first, records->records.data,
+                             records->records.len, err);
     return code;
 }
 
@@ -217,7 +228,8 @@ static void start_spinning(struct backup *backup)
 
 /* ---- clients ---- */
 
-/** Writes the message that tells clients which process to use. This process never takes over without the data, however long the primary is down. */
+/** Writes the message that tells clients which process to use. This process never takes over without the data, however
+ *  long the primary is down. */
 static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTES])
 {
     const struct config_node *node = &backup->config->node[backup->node];
@@ -225,18 +237,19 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
     bool primary_is_down = is_alone && !backup->row.has_backup;
     uint64_t total = backup->replay ? atomic_load(&backup->replay->total) : 0;
     if (total)
-        snprintf(text, REPLY_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal (%.0f %%): try again", backup->node,
-                 100. * (double)atomic_load(&backup->replay->bytes) / (double)total);
+        snprintf(text, REPLY_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal (%.0f %%): try again",
+                 backup->node, 100. * (double)atomic_load(&backup->replay->bytes) / (double)total);
     else if (backup->wait_reason[0])
         snprintf(text, REPLY_TEXT_BYTES, "%s", backup->wait_reason);
     else if (primary_is_down && backup->journal.node.writer)
         standby_copy_explain_wait(backup, text, REPLY_TEXT_BYTES);
     else
-        snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
-                 second ? node->second_address.text : node->address.text,
-                 primary_is_down ? ", which does not answer: start it, or replace its machine if that will not come back"
-                 : is_alone      ? ", which seems to be down: a takeover needs a majority of the council, see 'mcomp copies'"
-                                 : "");
+        snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node,
+                 second ? "second" : "home", second ? node->second_address.text : node->address.text,
+                 primary_is_down
+                     ? ", which does not answer: start it, or replace its machine if that will not come back"
+                 : is_alone ? ", which seems to be down: a takeover needs a majority of the council, see 'mcomp copies'"
+                            : "");
 }
 
 static struct outgoing *build_redirect(const struct backup *backup, uint64_t id)
@@ -275,7 +288,8 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     char text[REPLY_TEXT_BYTES], join_text[JOIN_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
-    status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other = status.transaction = &none;
+    status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other =
+        status.transaction = &none;
     status.grid = (char *)backup->config->grid;
     status.node = backup->node;
     status.nodes = backup->config->nodes;
@@ -359,8 +373,12 @@ static struct outgoing *start_query(const struct backup_conn *conn, const Mcomp_
     while (query < end && query->backup)
         query++;
     if (query == end)
-        return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
-    *query = (struct backup_query){.backup = backup, .caller = conn->number, .id = request->id, .params = *request->recover,
+        return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED,
+                           "the process is answering other questions about lost memory: try again");
+    *query = (struct backup_query){.backup = backup,
+                                   .caller = conn->number,
+                                   .id = request->id,
+                                   .params = *request->recover,
                                    .copy = standby_copy_describe(backup)};
     if (accepts_copy) /* that is done */
         query->params.choice = MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED;
@@ -413,7 +431,8 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     struct backup_conn *conn = arg;
     struct outgoing *out;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
-    if (request && (request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN)) {
+    if (request && (request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK ||
+                    request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN)) {
         mcomp__copies__v1__request__free_unpacked(request, NULL);
         hand_to_council(conn, body, bytes);
         return;
@@ -437,7 +456,8 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
         stream_send(&conn->stream, out);
     if (records)
         start_spinning(conn->backup);
-    if ((!out && !later) || (conn->is_excess && conn->backup->partner != conn)) /* if out of memory, close so that the peer does not wait forever */
+    /* if out of memory, close so that the peer does not wait forever */
+    if ((!out && !later) || (conn->is_excess && conn->backup->partner != conn))
         stream_finish(&conn->stream);
 }
 
@@ -451,12 +471,14 @@ static void free_conn(struct backup_conn *conn)
     free(conn);
 }
 
-/** Reports an oversized frame. A primary with a larger max_message must be told, or it would resend the frame forever. */
+/** Reports an oversized frame. A primary with a larger max_message must be told, or it would resend the frame
+ *  forever. */
 static void oversized_frame_cb(void *arg, const struct err *err)
 {
     struct backup_conn *conn = arg;
     char text[ERR_TEXT_BYTES];
-    snprintf(text, sizeof text, "%.400s%s", err->text, conn->backup->partner == conn ? ": give both processes of the node the same max_message" : "");
+    snprintf(text, sizeof text, "%.400s%s", err->text,
+             conn->backup->partner == conn ? ": give both processes of the node the same max_message" : "");
     struct outgoing *out = build_error(0, err->code, text);
     clear_partner(conn);
     if (out)
@@ -477,14 +499,16 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
     backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
         next = LIST_NEXT(conn, link);
-        if (!stream_is_open(&conn->stream) || (conn != backup->partner && now_ns > conn->stream.active_ns + IDLE_TIMEOUT_NS))
+        if (!stream_is_open(&conn->stream) ||
+            (conn != backup->partner && now_ns > conn->stream.active_ns + IDLE_TIMEOUT_NS))
             free_conn(conn);
     }
 }
 
 const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel)
 {
-    static const struct stream_calls calls = {.frame = frame_cb, .bad = oversized_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
+    static const struct stream_calls calls = {
+        .frame = frame_cb, .bad = oversized_frame_cb, .ended = ended_cb, .divert = gateway_divert_stream};
     static const struct listener_refusal full = {"the process has reached max_connections; try again later",
                                                  "max_connections is reached: connections are being refused"};
     uint32_t limit = backup->config->server.max_connections;
@@ -528,7 +552,8 @@ static enum mcomp_status open_memory(struct backup *backup, bool is_equal, struc
         return code;
     }
     const struct segment_info info = segment_info(backup->segment);
-    snprintf(keys, sizeof keys, "id=%016" PRIx64 " bytes=%" PRIu64 " attach_count=%" PRIu64, info.id, config->segment_size, info.attach_count);
+    snprintf(keys, sizeof keys, "id=%016" PRIx64 " bytes=%" PRIu64 " attach_count=%" PRIu64, info.id,
+             config->segment_size, info.attach_count);
     log_line(LOG_INFO, "segment", info.created ? "create" : "attach", keys, "memory for the node's other copy");
     if (membership_attach(NULL, err) != MCOMP_OK) /* a takeover tries again */
         log_err(LOG_WARN, "join", "store", "", err);
@@ -575,8 +600,12 @@ void backup_open(struct backup *backup)
     ev_async_init(&backup->answered, query_done_cb);
     ev_async_init(&backup->journal_changed, journal_changed_cb);
     backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup->journal_changed.data = backup;
-    backup->journal = (struct backup_journal){.config = backup->config, .state = &backup->lost->state, .ring = backup->ring,
-                                              .metrics = backup->metrics, .changed = wake_for_journal_cb, .arg = backup};
+    backup->journal = (struct backup_journal){.config = backup->config,
+                                              .state = &backup->lost->state,
+                                              .ring = backup->ring,
+                                              .metrics = backup->metrics,
+                                              .changed = wake_for_journal_cb,
+                                              .arg = backup};
     ev_async_start(backup->loop, &backup->journal_changed);
     ev_timer_start(backup->loop, &backup->sweep);
     ev_async_start(backup->loop, &backup->answered);

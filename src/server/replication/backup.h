@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The standby role of a process in a grid with copies = 2. It redirects clients to the node's other process and, once its memory is open,
- *  applies the primary's records to it. See docs/internals/replication.md. */
+/** The standby role of a process in a grid with copies = 2. It redirects clients to the node's other process and, once
+ *  its memory is open, applies the primary's records to it. See docs/internals/replication.md. */
 #ifndef SERVER_REPLICATION_BACKUP_H
 #define SERVER_REPLICATION_BACKUP_H
 
@@ -19,14 +19,14 @@
 
 #define BACKUP_QUERIES_MAX 8u
 
-/** A Recover request in progress. Each runs on its own thread, because reading the snapshot directory may be slow and the main loop must
- *  keep applying records. */
+/** A Recover request in progress. Each runs on its own thread, because reading the snapshot directory may be slow and
+ *  the main loop must keep applying records. */
 struct backup_query {
     struct backup *backup; /* borrowed; NULL if this slot is free */
     uint64_t caller, id;
     Mcomp__V1__Recover params;
     struct standby_copy copy;
-    struct outgoing *out;  /* owned; the reply, or NULL if out of memory */
+    struct outgoing *out; /* owned; the reply, or NULL if out of memory */
     _Atomic bool is_answered;
     pthread_t thread;
 };
@@ -36,24 +36,24 @@ struct backup {
     const struct config *config; /* borrowed */
     uint32_t node;
     enum council_side side;
-    struct ev_loop *loop;        /* borrowed */
-    struct council_member *council;           /* borrowed */
-    struct lost_memory *lost;    /* borrowed */
-    struct changes_ring *ring;   /* borrowed; for the journal */
-    struct metrics *metrics;     /* borrowed; may be NULL */
-    uint64_t started_ns;         /* Monotonic start time of the process. */
+    struct ev_loop *loop;           /* borrowed */
+    struct council_member *council; /* borrowed */
+    struct lost_memory *lost;       /* borrowed */
+    struct changes_ring *ring;      /* borrowed; for the journal */
+    struct metrics *metrics;        /* borrowed; may be NULL */
+    uint64_t started_ns;            /* Monotonic start time of the process. */
 
     struct segment *segment;          /* owned; NULL while not following a primary */
     struct council_row row;           /* This node's row of the council's table. Valid while following a primary. */
     char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why no primary is being followed, or empty. */
     LIST_HEAD(, backup_conn) callers; /* owned */
-    uint32_t count;              /* Number of connections. */
-    struct backup_conn *partner; /* The primary's connection, or NULL. */
+    uint32_t count;                   /* Number of connections. */
+    struct backup_conn *partner;      /* The primary's connection, or NULL. */
     uint64_t accepted;
     const struct journal_replay_progress *replay; /* borrowed; NULL unless the journal is being read */
-    ev_timer sweep;              /* Frees closed and idle connections. */
-    uint32_t sweeps_without_primary;           /* Sweeps without a connection from the primary. */
-    ev_idle spin_watcher;                /* Busy-polls while the primary's next message is expected soon. */
+    ev_timer sweep;                               /* Frees closed and idle connections. */
+    uint32_t sweeps_without_primary;              /* Sweeps without a connection from the primary. */
+    ev_idle spin_watcher;                         /* Busy-polls while the primary's next message is expected soon. */
     struct spin spin;
     struct backup_query query[BACKUP_QUERIES_MAX];
     ev_async answered;
@@ -67,12 +67,13 @@ void backup_close(struct backup *backup);
 /** Sets the reason that clients are given while this process neither serves nor follows. */
 void backup_set_reason(struct backup *backup, const char *reason);
 
-/** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
- *  segment_open() and of the journal. */
-MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
+/** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch.
+ *  Errors: those of segment_open() and of the journal. */
+MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal,
+                                           struct err *err);
 
-/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. Blocks
- *  until the journal has all records. */
+/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is
+ *  confirmed. Blocks until the journal has all records. */
 void backup_stop_following(struct backup *backup);
 
 /** Returns true if the copy is complete, and not in the middle of a resync. */

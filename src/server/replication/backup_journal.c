@@ -20,7 +20,8 @@
 
 /* ---- opening and closing ---- */
 
-enum mcomp_status backup_journal_prepare(struct backup_journal *self, const struct segment_options *options, struct err *err)
+enum mcomp_status backup_journal_prepare(struct backup_journal *self, const struct segment_options *options,
+                                         struct err *err)
 {
     self->node = (struct node_journal){.follows = true};
     if (self->config->journal.mode == CONFIG_JOURNAL_OFF)
@@ -28,9 +29,11 @@ enum mcomp_status backup_journal_prepare(struct backup_journal *self, const stru
     return node_journal_prepare(&self->node, self->config, options, self->state, NULL, err);
 }
 
-enum mcomp_status backup_journal_start(struct backup_journal *self, struct segment *segment, bool is_equal, struct err *err)
+enum mcomp_status backup_journal_start(struct backup_journal *self, struct segment *segment, bool is_equal,
+                                       struct err *err)
 {
-    const struct feed_options feed = {.config = self->config, .segment = segment, .ring = self->ring, .confirmed = self->changed, .arg = self->arg};
+    const struct feed_options feed = {
+        .config = self->config, .segment = segment, .ring = self->ring, .confirmed = self->changed, .arg = self->arg};
     if (!self->node.file) {
         segment_journal_detach(segment); /* any old journal was marked as outdated when the process started */
         return MCOMP_OK;
@@ -76,10 +79,12 @@ static bool is_broken(const struct backup_journal *self)
     return journal_writer_refuses_changes(self->node.writer) && !journal_follower_is_full(self->node.writer);
 }
 
-/** Continues the journal with the primary's record at `position`. If the primary has no journal, ours would be incomplete, so it ends. */
+/** Continues the journal with the primary's record at `position`. If the primary has no journal, ours would be
+ *  incomplete, so it ends. */
 static void attach(struct backup_journal *self, enum journal_follower_start how, uint64_t epoch, uint64_t position)
 {
-    const struct journal_stamp stamp = {.history = self->start.history, .predecessor = self->start.predecessor, .lsn = self->start.lsn + position};
+    const struct journal_stamp stamp = {
+        .history = self->start.history, .predecessor = self->start.predecessor, .lsn = self->start.lsn + position};
     self->starts_in_sync = false;
     self->epoch = epoch;
     journal_follower_attach(self->node.writer, stamp.history ? how : JOURNAL_FOLLOWER_END, &stamp);
@@ -94,7 +99,8 @@ void backup_journal_watch_disk(struct backup_journal *self)
         disk_probation_report_failure(&self->probation, clock_mono_ns());
 }
 
-enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake, bool is_backup, struct err *err)
+enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake,
+                                         bool is_backup, struct err *err)
 {
     const Mcomp__Copies__V1__JournalStart *start = handshake->journal;
     uint64_t epoch;
@@ -104,18 +110,22 @@ enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcom
     if (is_broken(self))
         return fail_disk(self, err);
     if (!is_backup && disk_probation_remaining_ns(&self->probation, clock_mono_ns()) > 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "its disk has failed recently, and must first work for %" PRIu64 " s",
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "its disk has failed recently, and must first work for %" PRIu64 " s",
                        self->probation.length_ns / 1000000000u);
     if (journal_follower_is_attaching(self->node.writer))
         return err_set(err, MCOMP_UNAVAILABLE, "it is still preparing its journal");
-    self->start = start ? (struct journal_stamp){.history = start->history, .predecessor = start->predecessor, .lsn = start->start_lsn}
+    self->start = start ? (struct journal_stamp){.history = start->history,
+                                                 .predecessor = start->predecessor,
+                                                 .lsn = start->start_lsn}
                         : (struct journal_stamp){0};
     if (self->starts_in_sync && segment_applied_position(self->segment, &epoch) == 0 && epoch == handshake->reign)
         attach(self, JOURNAL_FOLLOWER_IN_SYNC, epoch, 0);
     return MCOMP_OK;
 }
 
-enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcomp__Copies__V1__Records *records, struct err *err)
+enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcomp__Copies__V1__Records *records,
+                                         struct err *err)
 {
     if (!self->node.writer)
         return MCOMP_OK;
@@ -132,7 +142,8 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it has restarted, and its journal needs a resync");
     if (journal_writer_refuses_changes(self->node.writer))
         return fail_disk(self, err);
-    if (journal_follower_is_attaching(self->node.writer) || !segment_relay_has_space(self->segment, records->records.len))
+    if (journal_follower_is_attaching(self->node.writer) ||
+        !segment_relay_has_space(self->segment, records->records.len))
         return err_set(err, MCOMP_UNAVAILABLE, "its journal is not ready for more records");
     journal_follower_set_committed(self->node.writer, records->committed);
     return MCOMP_OK;
@@ -151,11 +162,12 @@ bool backup_journal_is_busy(const struct backup_journal *self, uint64_t message_
     struct journal_writer *writer = self->node.writer;
     if (!writer)
         return false;
-    return journal_follower_is_attaching(writer) || (!journal_writer_refuses_changes(writer) && !segment_relay_has_space(self->segment, message_bytes));
+    return journal_follower_is_attaching(writer) ||
+           (!journal_writer_refuses_changes(writer) && !segment_relay_has_space(self->segment, message_bytes));
 }
 
-Mcomp__Copies__V1__JournalReport *backup_journal_report(const struct backup_journal *self, uint64_t applied, bool for_handshake,
-                                                        Mcomp__Copies__V1__JournalReport *report)
+Mcomp__Copies__V1__JournalReport *backup_journal_report(const struct backup_journal *self, uint64_t applied,
+                                                        bool for_handshake, Mcomp__Copies__V1__JournalReport *report)
 {
     if (!self->node.writer || !self->start.history)
         return NULL;

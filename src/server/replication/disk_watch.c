@@ -3,8 +3,10 @@
 
 #include "base/test_defects.h"
 
-#define LATE_NS UINT64_C(1000000000) /* While a sync of the primary has taken this long, the partner's disk does not count as hung. */
-#define STALLED_CHECKS 20u           /* A disk hangs if it alone is late for this many checks: 2 s for the partner's, and 3 s in all for the primary's. */
+/* While a sync of the primary has taken this long, the partner's disk does not count as hung. */
+#define LATE_NS UINT64_C(1000000000)
+/* A disk hangs if it alone is late for this many checks: 2 s for the partner's, and 3 s in all for the primary's. */
+#define STALLED_CHECKS 20u
 #define PROBATION_FIRST_NS UINT64_C(10000000000)
 #define PROBATION_LAST_NS UINT64_C(600000000000)
 #define FORGIVEN_NS UINT64_C(3600000000000) /* After this long without a failure, the next one counts as the first. */
@@ -14,7 +16,8 @@ enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_s
     bool partner_stalls = sample->partner_is_behind && !sample->partner_has_moved;
     watch->own_is_late = sample->own_busy_ns >= LATE_NS && !DEFECT(STALL_REMOVES_BACKUP);
     watch->partner_stalled = partner_stalls && !watch->own_is_late ? watch->partner_stalled + 1 : 0;
-    /* A slow partner does not move at every check, so a check without progress is not counted, but does not start over either. */
+    /* A slow partner does not move at every check, so a check without progress is not counted, but does not start over
+     * either. */
     watch->own_stalled = watch->own_is_late ? watch->own_stalled + !partner_stalls : 0;
     bool has_error = sample->own_fails && !watch->own_is_late; /* a sync that hangs for long also counts as failed */
     if (watch->own_stalled >= STALLED_CHECKS || (has_error && !partner_stalls))
@@ -27,7 +30,8 @@ void disk_probation_report_failure(struct disk_probation *probation, uint64_t no
     if (probation->length_ns == 0 || now_ns >= probation->until_ns + FORGIVEN_NS)
         probation->length_ns = PROBATION_FIRST_NS;
     else if (now_ns >= probation->until_ns)
-        probation->length_ns = 2 * probation->length_ns < PROBATION_LAST_NS ? 2 * probation->length_ns : PROBATION_LAST_NS;
+        probation->length_ns =
+            2 * probation->length_ns < PROBATION_LAST_NS ? 2 * probation->length_ns : PROBATION_LAST_NS;
     probation->until_ns = now_ns + probation->length_ns;
 }
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Decides when one of a node's two disks must be given up, and when it may be used again. Pure logic, without I/O or a clock.
+/** Decides when one of a node's two disks must be given up, and when it may be used again. Pure logic, without I/O or a
+ *  clock.
  *
- *  A disk counts as hung only in comparison with the other one. If both stall, as when they share a storage system, removing one would not help, and would
- *  leave the node with one copy. */
+ *  A disk counts as hung only in comparison with the other one. If both stall, as when they share a storage system,
+ *  removing one would not help, and would leave the node with one copy. */
 #ifndef SERVER_REPLICATION_DISK_WATCH_H
 #define SERVER_REPLICATION_DISK_WATCH_H
 
@@ -17,7 +18,8 @@ struct disk_sample {
     bool partner_has_moved; /* It has synced some since the last check. */
 };
 
-/** Counts health checks rather than time, so that a pause of the primary itself does not make a disk look hung. Zero it to start. */
+/** Counts health checks rather than time, so that a pause of the primary itself does not make a disk look hung. Zero it
+ *  to start. */
 struct disk_watch {
     uint32_t partner_stalled; /* Consecutive checks in which only the partner's disk made no progress. */
     uint32_t own_stalled;     /* Likewise for the primary's disk. */
@@ -29,7 +31,8 @@ enum disk_verdict { DISKS_USABLE, DISK_OF_PARTNER_HANGS, DISK_OF_PRIMARY_FAILS }
 
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample);
 
-/** Keeps a process from being resynced until its disk has worked for a while, because each failure of a backup pauses clients. Zero it to start. */
+/** Keeps a process from being resynced until its disk has worked for a while, because each failure of a backup pauses
+ *  clients. Zero it to start. */
 struct disk_probation {
     uint64_t length_ns, until_ns;
 };

@@ -25,10 +25,10 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define FAILBACK_DELAY_S 10.  /* Time that a node must have had two copies before it fails back. */
-#define RESTORE_POLL_S .05 /* Interval for checking whether a restore that delays a failback has finished. */
-#define SWITCH_TIMEOUT_S 3. /* Timeout for the council to swap primary and backup. */
-#define ALLOCATE_RETRY_S 5.     /* Interval between attempts to allocate the copy. */
+#define FAILBACK_DELAY_S 10. /* Time that a node must have had two copies before it fails back. */
+#define RESTORE_POLL_S .05   /* Interval for checking whether a restore that delays a failback has finished. */
+#define SWITCH_TIMEOUT_S 3.  /* Timeout for the council to swap primary and backup. */
+#define ALLOCATE_RETRY_S 5.  /* Interval between attempts to allocate the copy. */
 #define STOP_GRACE_S .5 /* Time between SIGTERM and leaving the pair, in which the partner may get the signal too. */
 #define STOP_POLL_S .02 /* Interval at which a backup checks whether its stopping primary has disconnected. */
 #define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
@@ -38,36 +38,36 @@
 /** Owned by failover_run(), and used only on the main loop. */
 struct failover {
     struct failover_options options;
-    struct node stub_node;      /* Minimal node for encoding refusals while there is no server. */
+    struct node stub_node; /* Minimal node for encoding refusals while there is no server. */
     struct listeners listeners;
-    bool exposed;            /* listeners_are_exposed() */
+    bool exposed; /* listeners_are_exposed() */
     struct process process;
-    struct ev_loop *loop;    /* borrowed */
-    struct council_member *council;       /* owned */
+    struct ev_loop *loop;           /* borrowed */
+    struct council_member *council; /* owned */
     struct backup backup;
     struct lost_memory lost;
-    struct server *server;   /* owned; NULL while not serving */
-    struct changes_ring ring; /* owned; reused by each role */
+    struct server *server;        /* owned; NULL while not serving */
+    struct changes_ring ring;     /* owned; reused by each role */
     struct journal_loader loader; /* While it is started, the process has no role. */
     ev_async loader_changed;
     struct journal_stamp stamp; /* End of the journal when it was last closed. */
-    struct council_row row;  /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
-    uint64_t served_epoch;   /* Last epoch in which this process was the primary. */
-    bool is_equal;           /* Both copies were identical when this process stopped serving. */
-    bool copies_ended;       /* Replication has been disabled. */
-    bool switching;            /* This process has stopped serving, and is waiting for the council to promote the partner. */
-    bool stopping;           /* A shutdown was requested. */
-    bool exiting;               /* The main loop is exiting. */
-    ev_async row_changed;           /* Signalled when the council has a newer row for this node. */
-    ev_async failback_now;       /* Requests an immediate failback, because copies are being switched off. */
-    ev_async resign;         /* The server's disk fails, or has recovered. */
-    ev_async hand_over;      /* The node's data is lost, and an operator has chosen the other process's older copy. */
+    struct council_row row; /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
+    uint64_t served_epoch;  /* Last epoch in which this process was the primary. */
+    bool is_equal;          /* Both copies were identical when this process stopped serving. */
+    bool copies_ended;      /* Replication has been disabled. */
+    bool switching;       /* This process has stopped serving, and is waiting for the council to promote the partner. */
+    bool stopping;        /* A shutdown was requested. */
+    bool exiting;         /* The main loop is exiting. */
+    ev_async row_changed; /* Signalled when the council has a newer row for this node. */
+    ev_async failback_now; /* Requests an immediate failback, because copies are being switched off. */
+    ev_async resign;       /* The server's disk fails, or has recovered. */
+    ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer;
-    ev_timer stop_timer;     /* Runs while a stopping process still keeps its role. */
-    ev_timer retry;          /* Runs while the copy cannot be allocated. */
-    bool logged_error;     /* The allocation failure has been logged. */
-    enum mcomp_status code;  /* Exit status. */
-    struct err *err;         /* borrowed */
+    ev_timer stop_timer;    /* Runs while a stopping process still keeps its role. */
+    ev_timer retry;         /* Runs while the copy cannot be allocated. */
+    bool logged_error;      /* The allocation failure has been logged. */
+    enum mcomp_status code; /* Exit status. */
+    struct err *err;        /* borrowed */
 };
 
 static void exit_loop(struct failover *failover, enum mcomp_status code)
@@ -76,7 +76,8 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
         return;
     failover->code = code;
     failover->exiting = true;
-    ev_async_stop(failover->loop, &failover->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
+    /* stop these first: libev still runs pending watchers after ev_break() */
+    ev_async_stop(failover->loop, &failover->row_changed);
     ev_async_stop(failover->loop, &failover->failback_now);
     ev_async_stop(failover->loop, &failover->loader_changed);
     ev_async_stop(failover->loop, &failover->resign);
@@ -97,7 +98,8 @@ static void wake_cb(void *arg)
     ev_async_send(failover->loop, arg);
 }
 
-/** Starts a server as the primary named in the council's table. The row is all zero if the council has not answered yet. */
+/** Starts a server as the primary named in the council's table. The row is all zero if the council has not answered
+ *  yet. */
 static enum mcomp_status start_serving(struct failover *failover, struct err *err)
 {
     const struct failover_options *options = &failover->options;
@@ -107,14 +109,26 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
-    if (options->config->security.on && row->primary_epoch != 0) /* only the previous primary may have been told to reload rights */
+    /* only the previous primary may have been told to reload rights */
+    if (options->config->security.on && row->primary_epoch != 0)
         (void)rights_reload();
-    *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = failover->council, .ring = &failover->ring,
-                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended,
-                              .resign = wake_cb, .resign_arg = &failover->resign, .journal.is_loaded = failover->loader.result.was_replayed};
-    server->node = (struct node){.number = options->node, .unix_socket = failover->listeners.unix_socket, .unix_key = failover->listeners.unix_key,
+    *server = (struct server){.config = *options->config,
+                              .side = options->side,
+                              .row = *row,
+                              .council = failover->council,
+                              .ring = &failover->ring,
+                              .listen_at = options->listen_at,
+                              .restore_path = options->restore_path,
+                              .copies_ended = failover->copies_ended,
+                              .resign = wake_cb,
+                              .resign_arg = &failover->resign,
+                              .journal.is_loaded = failover->loader.result.was_replayed};
+    server->node = (struct node){.number = options->node,
+                                 .unix_socket = failover->listeners.unix_socket,
+                                 .unix_key = failover->listeners.unix_key,
                                  .lost = &failover->lost,
-                                 .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &failover->failback_now};
+                                 .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL,
+                                 .fail_back_arg = &failover->failback_now};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
@@ -127,9 +141,10 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     failover->served_epoch = row->primary_epoch;
     metrics_set_server(failover->listeners.metrics, server);
     metrics_set_standby_journal(failover->listeners.metrics, NULL, false);
-    snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->primary_epoch, (clock_mono_ns() - begin_ns) / 1000);
-    log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node, options->config->grid,
-             options->listen_at->text, row->has_backup ? "with a backup" : "alone");
+    snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry,
+             row->primary_epoch, (clock_mono_ns() - begin_ns) / 1000);
+    log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node,
+             options->config->grid, options->listen_at->text, row->has_backup ? "with a backup" : "alone");
     return MCOMP_OK;
 }
 
@@ -137,7 +152,8 @@ static void stop_serving(struct failover *failover)
 {
     uint64_t begin_ns = clock_mono_ns();
     char keys[48];
-    ev_timer_stop(failover->loop, &failover->failback_timer); /* the timer refers to this server, and may expire while it stops */
+    /* the timer refers to this server, and may expire while it stops */
+    ev_timer_stop(failover->loop, &failover->failback_timer);
     metrics_set_server(failover->listeners.metrics, NULL);
     failover->process.server = NULL;
     server_stop(failover->server);
@@ -154,7 +170,11 @@ static void stop_serving(struct failover *failover)
 
 static struct council_copy copy_at(struct journal_stamp stamp, bool exists, bool replayed)
 {
-    return (struct council_copy){.exists = exists, .replayed = replayed, .lsn = stamp.lsn, .history = stamp.history, .predecessor = stamp.predecessor};
+    return (struct council_copy){.exists = exists,
+                                 .replayed = replayed,
+                                 .lsn = stamp.lsn,
+                                 .history = stamp.history,
+                                 .predecessor = stamp.predecessor};
 }
 
 /** Describes this process's data for a START proposal. No server may be running. */
@@ -175,12 +195,15 @@ static void rejoin_council(struct failover *failover)
     council_member_restart(failover->council, copy);
 }
 
-/** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
+/** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any
+ *  time. */
 static void cancel_restore(struct failover *failover)
 {
     if (failover->options.restore_path)
-        log_line(LOG_WARN, "segment", "restore", "", "--restore=%s is ignored: the node's other process serves it, and has newer bytes. To restore "
-                 "the grid nevertheless, run 'mcomp snapshot restore FILE'", failover->options.restore_path);
+        log_line(LOG_WARN, "segment", "restore", "",
+                 "--restore=%s is ignored: the node's other process serves it, and has newer bytes. To restore "
+                 "the grid nevertheless, run 'mcomp snapshot restore FILE'",
+                 failover->options.restore_path);
     failover->options.restore_path = NULL;
 }
 
@@ -190,7 +213,8 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
     const struct council_row *row = &failover->row;
     struct backup *backup = &failover->backup;
     if (row->side == failover->options.side) {
-        if (row->primary_epoch == failover->served_epoch) { /* a new server would restart the record positions of this epoch */
+        /* a new server would restart the record positions of this epoch */
+        if (row->primary_epoch == failover->served_epoch) {
             rejoin_council(failover);
             return MCOMP_OK;
         }
@@ -218,7 +242,8 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
     return MCOMP_OK;
 }
 
-/** Keeps running after the copy could not be allocated or its journal not be opened, since this process may be a voter. Retries later. */
+/** Keeps running after the copy could not be allocated or its journal not be opened, since this process may be a voter.
+ *  Retries later. */
 static void continue_without_copy(struct failover *failover)
 {
     if (!failover->logged_error)
@@ -232,8 +257,8 @@ static void continue_without_copy(struct failover *failover)
     ev_timer_again(failover->loop, &failover->retry);
 }
 
-/** Takes the role that the council's table assigns. Blocks signals meanwhile, so that new threads inherit the mask. Allocating new memory takes up to a second
- *  per GiB; a signal during that time aborts it and stops the process. */
+/** Takes the role that the council's table assigns. Blocks signals meanwhile, so that new threads inherit the mask.
+ *  Allocating new memory takes up to a second per GiB; a signal during that time aborts it and stops the process. */
 static void assume_role(struct failover *failover)
 {
     sigset_t before;
@@ -245,7 +270,8 @@ static void assume_role(struct failover *failover)
     if (code == MCOMP_ABORTED && signals_stop_pending())
         code = MCOMP_OK;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    bool can_retry = code == MCOMP_RESOURCE_EXHAUSTED || (code != MCOMP_OK && failover->options.config->journal.mode != CONFIG_JOURNAL_OFF);
+    bool can_retry = code == MCOMP_RESOURCE_EXHAUSTED ||
+                     (code != MCOMP_OK && failover->options.config->journal.mode != CONFIG_JOURNAL_OFF);
     if (can_retry && failover->row.side != failover->options.side)
         continue_without_copy(failover);
     else if (code != MCOMP_OK)
@@ -268,8 +294,8 @@ static void schedule_failback(struct failover *failover, double seconds)
         start_timer(failover, &failover->failback_timer, seconds);
 }
 
-/** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It keeps following until
- *  that is applied. */
+/** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It
+ *  keeps following until that is applied. */
 static void start_exit(struct failover *failover)
 {
     bool is_backup = failover->row.has_backup && failover->row.side != failover->options.side;
@@ -287,12 +313,14 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
     if (failover->loader.started)
         return;
     if (!council_member_row(failover->council, &row, text)) {
-        snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", failover->options.node, text);
+        snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s",
+                 failover->options.node, text);
         if (!failover->server && !failover->switching && !failover->backup.segment)
             backup_set_reason(&failover->backup, waits);
         return;
     }
-    if (failover->row.entry == row.entry && failover->row.primary_epoch == row.primary_epoch) /* a new council restarts the entry numbers */
+    /* a new council restarts the entry numbers */
+    if (failover->row.entry == row.entry && failover->row.primary_epoch == row.primary_epoch)
         return;
     failover->row = row;
     if (failover->switching && failover->stopping) {
@@ -303,18 +331,24 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
     ev_timer_stop(failover->loop, &failover->switch_timer);
     ev_timer_stop(failover->loop, &failover->retry);
     if (failover->server && failover->served_epoch == 0 && row.side != failover->options.side) {
-        /* Memory that is served before the council answers holds the node's only copy. A table that names the other process predates that,
-         * so only an operator can decide which data to keep. */
+        /* Memory that is served before the council answers holds the node's only copy. A table that names the other
+         * process predates that, so only an operator can decide which data to keep. */
         uint32_t node = failover->options.node;
-        exit_loop(failover, err_set(failover->err, MCOMP_FAILED_PRECONDITION,
-                                    "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
-                          "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32 " --reset' here; for "
-                                    "the others see docs/run/two-copies.md", node, node));
+        exit_loop(
+            failover,
+            err_set(
+                failover->err, MCOMP_FAILED_PRECONDITION,
+                "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
+                "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32
+                " --reset' here; for "
+                "the others see docs/run/two-copies.md",
+                node, node));
         return;
     }
     bool serves = failover->server && server_set_row(failover->server, &row);
     if (serves)
-        failover->served_epoch = row.primary_epoch; /* the first epoch, if we started serving before the council answered */
+        /* the first epoch, if we started serving before the council answered */
+        failover->served_epoch = row.primary_epoch;
     else if (failover->server)
         stop_serving(failover);
     if (!serves)
@@ -333,7 +367,8 @@ static void retry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 
 /* ---- switchover ---- */
 
-/** Hands the node over to the backup without failing requests: finishes those in flight, then proposes a switch to the council. */
+/** Hands the node over to the backup without failing requests: finishes those in flight, then proposes a switch to the
+ *  council. */
 static void switch_over(struct failover *failover)
 {
     stop_serving(failover);
@@ -347,7 +382,8 @@ static void switch_over(struct failover *failover)
 static void failback_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
-    if (restore_gate_has_active_restore(failover->server->node.gate)) { /* a failback would restart this node's part of the restore */
+    /* a failback would restart this node's part of the restore */
+    if (restore_gate_has_active_restore(failover->server->node.gate)) {
         schedule_failback(failover, RESTORE_POLL_S);
         return;
     }
@@ -364,8 +400,8 @@ static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int 
     switch_over(failover);
 }
 
-/** Gives up the role of a primary that has stopped acknowledging. START comes first, because stopping the server may block on the disk. It claims a copy,
- *  so that the node stays here if the partner turns out to be dead. */
+/** Gives up the role of a primary that has stopped acknowledging. START comes first, because stopping the server may
+ *  block on the disk. It claims a copy, so that the node stays here if the partner turns out to be dead. */
 static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
@@ -381,7 +417,8 @@ static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events
     disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
 }
 
-/** Makes the partner the backup of a node whose data is lost here. The new row makes this process rejoin, which gives the node to the partner. */
+/** Makes the partner the backup of a node whose data is lost here. The new row makes this process rejoin, which gives
+ *  the node to the partner. */
 static void hand_over_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
@@ -417,8 +454,8 @@ static void leave_pair(struct failover *failover)
         exit_loop(failover, MCOMP_OK);
 }
 
-/** Ends the grace period of a shutdown. If the partner is stopping too, the row stays as it is, so that either disk can restart the node. The backup
- *  then exits last, because the primary's responses wait for it. */
+/** Ends the grace period of a shutdown. If the partner is stopping too, the row stays as it is, so that either disk can
+ *  restart the node. The backup then exits last, because the primary's responses wait for it. */
 static void stop_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
@@ -434,7 +471,8 @@ static void stop_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int ev
     }
 }
 
-/** Tells the partner of a shutdown without waiting for the gateway, so that two processes that get the signal together both learn of it in time. */
+/** Tells the partner of a shutdown without waiting for the gateway, so that two processes that get the signal together
+ *  both learn of it in time. */
 static void announce_stop_cb(void *arg)
 {
     struct failover *failover = arg;
@@ -478,11 +516,13 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 static enum mcomp_status find_memory(const struct failover *failover, struct segment_found *found, struct err *err)
 {
     const struct failover_options *options = &failover->options;
-    return segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), found, err);
+    return segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0),
+                        found, err);
 }
 
 /** Serves at once if the memory is the node's only copy. */
-static enum mcomp_status serve_if_unmarked(struct failover *failover, const struct segment_found *found, struct err *err)
+static enum mcomp_status serve_if_unmarked(struct failover *failover, const struct segment_found *found,
+                                           struct err *err)
 {
     return found->exists && !found->marked ? start_serving(failover, err) : MCOMP_OK;
 }
@@ -519,14 +559,18 @@ static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int event
         ev_async_send(loop, &failover->row_changed);
 }
 
-/** Starts loading the journal on another thread. Without a journal, marks an old one as outdated, and sets *found to the memory. */
+/** Starts loading the journal on another thread. Without a journal, marks an old one as outdated, and sets *found to
+ *  the memory. */
 static enum mcomp_status start_journal(struct failover *failover, struct segment_found *found, struct err *err)
 {
     const struct failover_options *options = &failover->options;
     struct journal_loader *loader = &failover->loader;
     bool must_load;
-    *loader = (struct journal_loader){.config = options->config, .options = server_segment_options(options->config, options->node, options->side),
-                                      .state = &failover->lost.state, .changed = wake_cb, .arg = &failover->loader_changed};
+    *loader = (struct journal_loader){.config = options->config,
+                                      .options = server_segment_options(options->config, options->node, options->side),
+                                      .state = &failover->lost.state,
+                                      .changed = wake_cb,
+                                      .arg = &failover->loader_changed};
     *found = (struct segment_found){0};
     enum mcomp_status code = node_journal_check(options->config, &loader->options, loader->state, &must_load, err);
     if (code != MCOMP_OK || !must_load)
@@ -539,13 +583,18 @@ static enum mcomp_status start_journal(struct failover *failover, struct segment
 static enum mcomp_status start_components(struct failover *failover, struct err *err)
 {
     const struct failover_options *options = &failover->options;
-    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = failover};
+    const struct listener_calls calls = {
+        .serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = failover};
     struct segment_found found;
-    struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb,
+    struct council_member_options council = {.config = options->config,
+                                             .node = options->node,
+                                             .side = options->side,
+                                             .changed = wake_cb,
                                              .arg = &failover->row_changed};
     enum mcomp_status code = start_journal(failover, &found, err);
     council.copy.exists = found.whole;
-    council.loading = failover->loader.started && !DEFECT(START_BEFORE_REPLAY) ? &failover->loader.progress.bytes : NULL;
+    council.loading =
+        failover->loader.started && !DEFECT(START_BEFORE_REPLAY) ? &failover->loader.progress.bytes : NULL;
     if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
         code = changes_ring_open(&failover->ring, feed_capacity(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
@@ -564,15 +613,17 @@ static void run_loop(struct failover *failover)
 {
     const struct failover_options *options = &failover->options;
     process_start(&failover->process);
-    log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s", options->side == COUNCIL_SECOND ? "second" : "home",
-             options->node, options->config->grid, options->listen_at->text);
+    log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s",
+             options->side == COUNCIL_SECOND ? "second" : "home", options->node, options->config->grid,
+             options->listen_at->text);
     notify_ready();
     ev_async_send(failover->loop, &failover->row_changed);
     ev_run(failover->loop, 0);
     process_stop(&failover->process);
 }
 
-static void start_async(struct failover *failover, ev_async *watcher, void (*callback)(struct ev_loop *loop, ev_async *watcher, int events))
+static void start_async(struct failover *failover, ev_async *watcher,
+                        void (*callback)(struct ev_loop *loop, ev_async *watcher, int events))
 {
     ev_async_init(watcher, callback);
     watcher->data = failover;
@@ -585,7 +636,8 @@ static void init_watchers(struct failover *failover)
     ev_timer_init(&failover->switch_timer, switch_timeout_cb, 0., 0.);
     ev_timer_init(&failover->stop_timer, stop_timer_cb, 0., 0.);
     ev_timer_init(&failover->retry, retry_cb, 0., ALLOCATE_RETRY_S);
-    failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data = failover;
+    failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data =
+        failover;
     start_async(failover, &failover->row_changed, row_changed_cb);
     start_async(failover, &failover->failback_now, failback_now_cb);
     start_async(failover, &failover->loader_changed, loader_changed_cb);
@@ -597,7 +649,10 @@ static void init_watchers(struct failover *failover)
 
 enum mcomp_status failover_run(const struct failover_options *options, struct err *err)
 {
-    struct failover failover = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
+    struct failover failover = {.options = *options,
+                                .stub_node = {.config = options->config, .number = options->node},
+                                .loop = ev_default_loop(0),
+                                .err = err};
     if (!failover.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
     enum mcomp_status code = listeners_bind(&failover.listeners, options->listen_at, options->metrics_port, err);
@@ -606,16 +661,25 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     daemon_block_signals();
     code = lobby_wait(&failover.listeners, failover.loop, err);
     if (code == MCOMP_OK)
-        code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
+        code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND,
+                                options->listen_at, err);
     if (code != MCOMP_OK) {
         listeners_close(&failover.listeners);
         return code;
     }
     failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
-    failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .announce_stop = announce_stop_cb,
+    failover.process = (struct process){.metrics = failover.listeners.metrics,
+                                        .loop = failover.loop,
+                                        .stop = stop_cb,
+                                        .announce_stop = announce_stop_cb,
                                         .arg = &failover};
-    failover.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = failover.loop,
-                                      .started_ns = clock_mono_ns(), .lost = &failover.lost, .ring = &failover.ring,
+    failover.backup = (struct backup){.config = options->config,
+                                      .node = options->node,
+                                      .side = options->side,
+                                      .loop = failover.loop,
+                                      .started_ns = clock_mono_ns(),
+                                      .lost = &failover.lost,
+                                      .ring = &failover.ring,
                                       .metrics = failover.listeners.metrics};
     init_watchers(&failover);
     backup_open(&failover.backup);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Main loop of a process in a grid with copies = 2. It switches between serving the node and keeping a copy, as the council's table
- *  dictates. See docs/internals/replication.md. */
+/** Main loop of a process in a grid with copies = 2. It switches between serving the node and keeping a copy, as the
+ *  council's table dictates. See docs/internals/replication.md. */
 #ifndef SERVER_REPLICATION_FAILOVER_H
 #define SERVER_REPLICATION_FAILOVER_H
 

@@ -2,11 +2,13 @@
 /* State machine (docs/internals/replication.md has the rules):
  *
  *              handshake            copy complete            caught up
- *    ALONE ──────────────▶ FILLING ──────────────▶ HOLDING ──────────────▶ HOLDING, BACKUP proposed ── row with a backup ──▶ PAIRED
- *      ▲                      │                       │                                │                                        │
- *      └──────────────────────┴─ lost, or too slow ───┘                                └─────────── row without one ────────────┘
+ *    ALONE ──────────────▶ FILLING ──────────────▶ HOLDING ──────────────▶ HOLDING, BACKUP proposed ── row with a
+ *    backup ──▶ PAIRED
+ *      ▲                      │                       │                                │ │ └──────────────────────┴─
+ * lost, or too slow ───┘                                └─────────── row without one ────────────┘
  *
- * Once BACKUP is proposed, only a newer row may change the state: the council may have granted it, and the partner may even be the primary.
+ * Once BACKUP is proposed, only a newer row may change the state: the council may have granted it, and the partner may
+ * even be the primary.
  * So replies wait and unconfirmed records are retained, even if the connection is lost. */
 #include "server/replication/primary.h"
 
@@ -31,61 +33,65 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define POLL_RECORDS_S 0.001   /* Polling interval for new records when no writer notifies us. */
+#define POLL_RECORDS_S 0.001               /* Polling interval for new records when no writer notifies us. */
 #define PAUSE_FIRST_NS UINT64_C(50000000)  /* Initial reconnect delay. It doubles until something is confirmed. */
 #define PAUSE_LAST_NS UINT64_C(2000000000) /* Maximum reconnect delay. */
 #define PAUSE_HELD_NS UINT64_C(100000000)  /* Maximum reconnect delay while replies are waiting. */
-#define PAUSE_QUIET_NS UINT64_C(400000000) /* Failures are not logged below this delay: the partner may still be reading the table. */
-#define LOST_MEMORY_POLL_S 1.      /* Interval for checking whether lost memory has been recovered. */
+/* Failures are not logged below this delay: the partner may still be reading the table. */
+#define PAUSE_QUIET_NS UINT64_C(400000000)
+#define LOST_MEMORY_POLL_S 1.                      /* Interval for checking whether lost memory has been recovered. */
 #define HEALTH_CHECK_S (DISK_WATCH_CHECK_NS / 1e9) /* Interval between health checks of the partner. */
-#define CHECKS_LOST 20u                     /* Checks without a response before the backup's removal is proposed. */
-#define CHECKS_SLOW 10u                     /* Checks in which writers or replies were delayed before a resync is postponed. */
-#define CHECKS_UNRESPONSIVE 100u                  /* Checks without a response before a resync that delays no one is postponed. */
-#define SLOW_BYTES (UINT64_C(8) << 20)     /* A partner that consumes this much during those checks is not slow. */
-#define RECENT_NS UINT64_C(3600000000000)  /* Period for which resyncs are counted. */
+#define CHECKS_LOST 20u          /* Checks without a response before the backup's removal is proposed. */
+#define CHECKS_SLOW 10u          /* Checks in which writers or replies were delayed before a resync is postponed. */
+#define CHECKS_UNRESPONSIVE 100u /* Checks without a response before a resync that delays no one is postponed. */
+#define SLOW_BYTES (UINT64_C(8) << 20)    /* A partner that consumes this much during those checks is not slow. */
+#define RECENT_NS UINT64_C(3600000000000) /* Period for which resyncs are counted. */
 #define SLOW_PAUSE_NS UINT64_C(5000000000)
 
 struct primary {
     struct receiver receiver; /* Must be first, for casts. The partner has all records before receiver.consumed. */
     struct primary_options options;
-    struct resync *resync;      /* owned */
-    pthread_mutex_t awake_lock; /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
+    struct resync *resync; /* owned */
+    /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
+    pthread_mutex_t awake_lock;
     /* Owned by the replication thread until it exits. */
-    struct ev_loop *loop;       /* owned */
+    struct ev_loop *loop; /* owned */
     ev_async wake;
     ev_timer retry_timer, health_timer;
     struct record_sender sender;
     pthread_t thread;
     bool started;
     enum { WARNED_NOTHING, WARNED_COPY, WARNED_WAITING } last_warning;
-    bool recording;             /* Changes are being recorded. */
-    bool has_exited;            /* The thread has exited, so the ring may no longer have the records to send. */
-    bool has_checked_partner;   /* The partner was found not to be ahead of the fork, or is its backup. */
-    uint64_t subscribed_at;     /* Position of the first record that the partner got in this resync. */
-    uint64_t hold_at;           /* HOLDING: the partner can become the backup once it reaches this position. */
-    uint64_t entry;             /* Log entry of the last council row that was acted on. */
-    bool removal_proposed;      /* The backup's removal (OUT) has been proposed. */
+    bool recording;                  /* Changes are being recorded. */
+    bool has_exited;                 /* The thread has exited, so the ring may no longer have the records to send. */
+    bool has_checked_partner;        /* The partner was found not to be ahead of the fork, or is its backup. */
+    uint64_t subscribed_at;          /* Position of the first record that the partner got in this resync. */
+    uint64_t hold_at;                /* HOLDING: the partner can become the backup once it reaches this position. */
+    uint64_t entry;                  /* Log entry of the last council row that was acted on. */
+    bool removal_proposed;           /* The backup's removal (OUT) has been proposed. */
     uint64_t reconnect_ns, pause_ns; /* Reconnect backoff. */
-    uint64_t acks;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
+    uint64_t acks;                   /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
     uint64_t checked_acks, checked_position, checked_taken_ns; /* Values at the last health check. */
-    uint32_t unresponsive_checks, slow_checks; /* Consecutive health checks that found the partner unresponsive, or slow. */
+    /* Consecutive health checks that found the partner unresponsive, or slow. */
+    uint32_t unresponsive_checks, slow_checks;
     struct disk_watch disks;
     bool partner_disk_hangs;
-    bool handshake_done;                       /* The handshake on this connection has succeeded. */
-    bool partner_rejected;                     /* The partner rejected records after the handshake, and must be removed as backup. */
-    bool must_wake;                            /* The retry timer was started while the thread was asleep, so it must be woken. */
+    bool handshake_done;   /* The handshake on this connection has succeeded. */
+    bool partner_rejected; /* The partner rejected records after the handshake, and must be removed as backup. */
+    bool must_wake;        /* The retry timer was started while the thread was asleep, so it must be woken. */
 
-    pthread_mutex_t lock;    /* Guards the next five fields, and changes of `mode`. */
+    pthread_mutex_t lock;                        /* Guards the next five fields, and changes of `mode`. */
     uint64_t resync_ns[PRIMARY_RESYNCS_COUNTED]; /* When the last resyncs started, newest first; monotonic. */
     char refusal[ERR_TEXT_BYTES];
     bool partner_has_journal;
-    struct council_row row;  /* Newest row of the council's table. */
-    bool proposed;             /* HOLDING: BACKUP has been proposed to the council. */
+    struct council_row row; /* Newest row of the council's table. */
+    bool proposed;          /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
-    _Atomic bool awaits_checkpoint; /* RESYNCING: the stripes are compared only once the partner's journal has a checkpoint. */
-    _Atomic bool is_behind;         /* See primary_is_behind_partner(). */
-    _Atomic bool must_notify;       /* Waiting replies must check again whether they are confirmed. */
+    /* RESYNCING: the stripes are compared only once the partner's journal has a checkpoint. */
+    _Atomic bool awaits_checkpoint;
+    _Atomic bool is_behind;                   /* See primary_is_behind_partner(). */
+    _Atomic bool must_notify;                 /* Waiting replies must check again whether they are confirmed. */
     _Atomic bool disable_requested, disabled; /* Disabling replication was requested, and has completed. */
 };
 
@@ -96,7 +102,8 @@ static bool is_deposed(const struct primary *primary)
     return feed_is_deposed(primary->options.feed);
 }
 
-/** Returns the position before which the partner has all records: on its disk if it has a journal, otherwise in its memory. */
+/** Returns the position before which the partner has all records: on its disk if it has a journal, otherwise in its
+ *  memory. */
 static uint64_t stored_position(const struct primary *primary)
 {
     return atomic_load(&primary->receiver.consumed);
@@ -104,7 +111,8 @@ static uint64_t stored_position(const struct primary *primary)
 
 static bool can_send(const struct primary *primary)
 {
-    return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary) && !primary->has_exited;
+    return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary) &&
+           !primary->has_exited;
 }
 
 /** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
@@ -172,7 +180,9 @@ void primary_get_partner_status(struct primary *primary, struct primary_partner_
 
 uint64_t primary_resynced_bytes(const struct primary *primary)
 {
-    return primary_mode(primary) == PARTNER_RESYNCING && !atomic_load(&primary->awaits_checkpoint) ? resync_progress_bytes(primary->resync) : 0;
+    return primary_mode(primary) == PARTNER_RESYNCING && !atomic_load(&primary->awaits_checkpoint)
+               ? resync_progress_bytes(primary->resync)
+               : 0;
 }
 
 /* ---- state changes; the lock is held ---- */
@@ -194,7 +204,8 @@ static bool can_drop_partner(const struct primary *primary)
 
 static bool is_deposed_by(const struct primary *primary, const struct council_row *row)
 {
-    return row->side != primary->options.side || (primary->row.primary_epoch != 0 && row->primary_epoch != primary->row.primary_epoch);
+    return row->side != primary->options.side ||
+           (primary->row.primary_epoch != 0 && row->primary_epoch != primary->row.primary_epoch);
 }
 
 void primary_set_row(struct primary *primary, const struct council_row *row)
@@ -224,11 +235,12 @@ static void schedule_retry(struct primary *primary, double seconds)
     primary->must_wake = true;
 }
 
-/** Sends all pending records. Writers do not notify this thread, but a reply normally requests their records soon. That is not so during a
- *  resync or shutdown, so poll then. */
+/** Sends all pending records. Writers do not notify this thread, but a reply normally requests their records soon. That
+ *  is not so during a resync or shutdown, so poll then. */
 static void send_all(struct primary *primary)
 {
-    if (primary->options.journal && atomic_load(&primary->mode) == PARTNER_RESYNCING) /* the ring keeps a resync's records until our journal has them, too */
+    /* the ring keeps a resync's records until our journal has them, too */
+    if (primary->options.journal && atomic_load(&primary->mode) == PARTNER_RESYNCING)
         feed_wake_others(primary->options.feed, &primary->receiver);
     if (primary->recording && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
                                atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
@@ -259,7 +271,8 @@ static void connect_to_partner(struct primary *primary, const struct council_row
 {
     uint64_t now_ns = clock_mono_ns();
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    if (row->primary_epoch == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->disable_requested))))
+    if (row->primary_epoch == 0 ||
+        (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->disable_requested))))
         return;
     if (alone && segment_lost_s(primary->options.segment)) /* the partner's copy may be more valuable than ours */
         schedule_retry(primary, LOST_MEMORY_POLL_S);
@@ -275,7 +288,8 @@ static void reset_backoff(struct primary *primary)
     primary->pause_ns = PAUSE_FIRST_NS;
     primary->partner_rejected = false;
     if (primary->last_warning != WARNED_NOTHING)
-        log_line(LOG_INFO, "copies", "partner", "", "the node's other process at %s follows again", record_sender_partner_address(&primary->sender));
+        log_line(LOG_INFO, "copies", "partner", "", "the node's other process at %s follows again",
+                 record_sender_partner_address(&primary->sender));
     primary->last_warning = WARNED_NOTHING;
 }
 
@@ -296,17 +310,19 @@ static void propose_backup(struct primary *primary)
     if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->proposed)
         return;
     primary->proposed = true;
-    segment_mark_replicated(primary->options.segment); /* set the flag first: from now on, only the council decides whether this copy is served */
+    /* set the flag first: from now on, only the council decides whether this copy is served */
+    segment_mark_replicated(primary->options.segment);
     primary->options.propose(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
-/** Returns true if the partner's journal is fit for a backup, which must have the space to complete a checkpoint. That is not certain while it wants one,
- *  or gets the records of one whose start it has missed. */
+/** Returns true if the partner's journal is fit for a backup, which must have the space to complete a checkpoint. That
+ *  is not certain while it wants one, or gets the records of one whose start it has missed. */
 static bool is_partner_journal_ready(const struct primary *primary)
 {
     const struct partner_report *partner = &primary->sender.partner;
-    return !partner->has_journal || (partner->has_checkpoint && !partner->wants_checkpoint &&
-                                     !journal_writer_has_earlier_checkpoint(primary->options.journal, primary->subscribed_at));
+    return !partner->has_journal ||
+           (partner->has_checkpoint && !partner->wants_checkpoint &&
+            !journal_writer_has_earlier_checkpoint(primary->options.journal, primary->subscribed_at));
 }
 
 /** Acts on the state of the partner's journal. */
@@ -315,10 +331,11 @@ static void check_partner_journal(struct primary *primary)
     const struct partner_report *partner = &primary->sender.partner;
     if (partner->wants_checkpoint)
         journal_writer_request_checkpoint(primary->options.journal, partner->synced);
-    if (primary->options.journal && atomic_load(&primary->mode) != PARTNER_PAIRED) /* it may have to wait for a checkpoint to become the backup */
+    /* it may have to wait for a checkpoint to become the backup */
+    if (primary->options.journal && atomic_load(&primary->mode) != PARTNER_PAIRED)
         journal_writer_expedite_checkpoint(primary->options.journal);
-    if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING && atomic_load(&primary->awaits_checkpoint) &&
-        journal_writer_clear_fork(primary->options.journal)) {
+    if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING &&
+        atomic_load(&primary->awaits_checkpoint) && journal_writer_clear_fork(primary->options.journal)) {
         atomic_store(&primary->awaits_checkpoint, false);
         resync_begin(primary->resync);
     }
@@ -327,16 +344,19 @@ static void check_partner_journal(struct primary *primary)
 /** Advances the state machine after the resync or the partner has made progress. */
 static void check_progress(struct primary *primary)
 {
-    if (primary->options.journal && (atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->mode) == PARTNER_HOLDING))
+    if (primary->options.journal &&
+        (atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->mode) == PARTNER_HOLDING))
         journal_writer_detach_if_failing(primary->options.journal);
     if (primary->sender.partner.has_journal)
         check_partner_journal(primary);
-    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_report_applied(primary->resync, primary->sender.partner.applied)) {
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING &&
+        resync_report_applied(primary->resync, primary->sender.partner.applied)) {
         enter_holding_state(primary);
         reset_backoff(primary);
     }
     uint64_t reached = DEFECT(BACKUP_UNSYNCED) ? primary->sender.partner.applied : stored_position(primary);
-    if (atomic_load(&primary->mode) == PARTNER_HOLDING && reached >= primary->hold_at && is_partner_journal_ready(primary))
+    if (atomic_load(&primary->mode) == PARTNER_HOLDING && reached >= primary->hold_at &&
+        is_partner_journal_ready(primary))
         propose_backup(primary);
 }
 
@@ -344,8 +364,9 @@ static void check_progress(struct primary *primary)
 static bool may_exit(const struct primary *primary)
 {
     return atomic_load(&primary->stopped) &&
-           (atomic_load(&primary->mode) != PARTNER_PAIRED || is_deposed(primary) || record_sender_state(&primary->sender) != DIAL_OPEN ||
-            primary->unresponsive_checks >= CHECKS_SLOW || stored_position(primary) == feed_position(primary->options.feed));
+           (atomic_load(&primary->mode) != PARTNER_PAIRED || is_deposed(primary) ||
+            record_sender_state(&primary->sender) != DIAL_OPEN || primary->unresponsive_checks >= CHECKS_SLOW ||
+            stored_position(primary) == feed_position(primary->options.feed));
 }
 
 /** Turns the segment into an unreplicated one. The partner has no copy, and only this thread could start one. */
@@ -353,13 +374,15 @@ static void finish_disabling_copies(struct primary *primary)
 {
     if (atomic_load(&primary->disabled))
         return;
-    if (primary->options.journal && !journal_writer_set_flag(primary->options.journal, JOURNAL_FLAG_REPLICATED, false)) {
+    if (primary->options.journal &&
+        !journal_writer_set_flag(primary->options.journal, JOURNAL_FLAG_REPLICATED, false)) {
         schedule_retry(primary, HEALTH_CHECK_S);
         return;
     }
     segment_unmark_replicated(primary->options.segment);
     atomic_store(&primary->disabled, true);
-    log_line(LOG_INFO, "copies", "off", "", "this process has the only copy of the node's bytes, until it is started again with copies = 2");
+    log_line(LOG_INFO, "copies", "off", "",
+             "this process has the only copy of the node's bytes, until it is started again with copies = 2");
 }
 
 /** Takes the next action for the current state, row and connection. Must not be called from a sender callback. */
@@ -430,13 +453,15 @@ static enum mcomp_status resume_stream(struct primary *primary, struct err *err)
 {
     uint64_t next = primary->sender.partner.applied;
     if (!primary->sender.partner.follows || next < stored_position(primary) || !is_record_boundary(primary, next))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the backup, but does not have the records that it has confirmed");
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "it is the backup, but does not have the records that it has confirmed");
     record_sender_seek(&primary->sender, next, false);
     return MCOMP_OK;
 }
 
-/** Returns true if a resync would overwrite acknowledged changes that only the partner has. That takes an old disk, or one that has lost synced data.
- *  LSNs are compared only at the first contact, because from then on the partner's journal has records of this epoch. */
+/** Returns true if a resync would overwrite acknowledged changes that only the partner has. That takes an old disk, or
+ *  one that has lost synced data. LSNs are compared only at the first contact, because from then on the partner's
+ *  journal has records of this epoch. */
 static bool is_behind_partner(struct primary *primary)
 {
     const struct partner_report *partner = &primary->sender.partner;
@@ -457,11 +482,13 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
     if (is_behind)
         return err_set(err, MCOMP_DATA_LOSS, "it has newer data, which a resync would overwrite");
     pthread_mutex_lock(&primary->lock);
-    bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
-               !primary->recording && !resync_is_busy(primary->resync) && !atomic_load(&primary->disable_requested);
+    bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row &&
+               !is_deposed(primary) && !primary->recording && !resync_is_busy(primary->resync) &&
+               !atomic_load(&primary->disable_requested);
     if (can) {
         atomic_store(&primary->mode, PARTNER_RESYNCING);
-        memmove(&primary->resync_ns[1], &primary->resync_ns[0], sizeof primary->resync_ns - sizeof primary->resync_ns[0]);
+        memmove(&primary->resync_ns[1], &primary->resync_ns[0],
+                sizeof primary->resync_ns - sizeof primary->resync_ns[0]);
         primary->resync_ns[0] = clock_mono_ns();
     }
     pthread_mutex_unlock(&primary->lock);
@@ -533,7 +560,8 @@ static void connection_lost_cb(void *arg, const struct err *err)
         stop_recording(primary);
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE, soon = alone && primary->pause_ns < PAUSE_QUIET_NS;
     if (!soon && primary->last_warning != (alone ? WARNED_COPY : WARNED_WAITING) && !is_deposed(primary)) {
-        log_line(LOG_WARN, "copies", "partner", "", "%s the node's other process at %s: %s", alone ? "there is no second copy in" : "all answers wait for",
+        log_line(LOG_WARN, "copies", "partner", "", "%s the node's other process at %s: %s",
+                 alone ? "there is no second copy in" : "all answers wait for",
                  record_sender_partner_address(&primary->sender), err->text);
         primary->last_warning = alone ? WARNED_COPY : WARNED_WAITING;
     }
@@ -548,30 +576,36 @@ static void connection_lost_cb(void *arg, const struct err *err)
 
 static bool has_waiting_replies(const struct primary *primary)
 {
-    return atomic_load(&primary->mode) >= PARTNER_HOLDING && atomic_load(&primary->receiver.answered) < feed_request_count(primary->options.feed);
+    return atomic_load(&primary->mode) >= PARTNER_HOLDING &&
+           atomic_load(&primary->receiver.answered) < feed_request_count(primary->options.feed);
 }
 
 /** Postpones the resync if the partner is delaying clients or not responding, and is not the backup yet. */
 static void check_slow_partner(struct primary *primary, uint64_t moved)
 {
     bool writers = segment_changes_has_waiters(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
-    primary->slow_checks = writers || (primary->unresponsive_checks > 0 && has_waiting_replies(primary)) ? primary->slow_checks + 1 : 0;
-    if (primary->partner_disk_hangs && atomic_load(&primary->mode) == PARTNER_HOLDING) /* it answers, but replies wait for its disk */
+    primary->slow_checks =
+        writers || (primary->unresponsive_checks > 0 && has_waiting_replies(primary)) ? primary->slow_checks + 1 : 0;
+    /* it answers, but replies wait for its disk */
+    if (primary->partner_disk_hangs && atomic_load(&primary->mode) == PARTNER_HOLDING)
         primary->slow_checks = CHECKS_SLOW;
-    if ((primary->slow_checks < CHECKS_SLOW && primary->unresponsive_checks < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
+    if ((primary->slow_checks < CHECKS_SLOW && primary->unresponsive_checks < CHECKS_UNRESPONSIVE) ||
+        !drop_partner(primary))
         return;
-    const char *reason = primary->slow_checks < CHECKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
+    const char *reason = primary->slow_checks < CHECKS_SLOW ? "it does not answer"
+                                                            : "it receives the records too slowly, and delays clients";
     primary->slow_checks = 0;
     primary->pause_ns = SLOW_PAUSE_NS;
     record_sender_disconnect(&primary->sender, reason);
 }
 
-/** Proposes removing the backup if we cannot reach it (even if the leader can), if it rejects records, or if copies are being switched off.
+/** Proposes removing the backup if we cannot reach it (even if the leader can), if it rejects records, or if copies are
+ *  being switched off.
  *  Withdraws the proposal if it recovers. */
 static void check_lost_backup(struct primary *primary)
 {
-    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected || primary->partner_disk_hangs ||
-                atomic_load(&primary->disable_requested);
+    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected ||
+                primary->partner_disk_hangs || atomic_load(&primary->disable_requested);
     if (lost == primary->removal_proposed || atomic_load(&primary->mode) != PARTNER_PAIRED)
         return;
     primary->removal_proposed = lost;
@@ -581,29 +615,35 @@ static void check_lost_backup(struct primary *primary)
 static void abandon_partner(struct primary *primary)
 {
     feed_set_deposed(primary->options.feed);
-    record_sender_disconnect(&primary->sender, "this process stops serving"); /* first, because unsent messages point into the ring */
+    /* first, because unsent messages point into the ring */
+    record_sender_disconnect(&primary->sender, "this process stops serving");
     feed_abandon(primary->options.feed, &primary->receiver);
     feed_notify(primary->options.feed);
 }
 
-/** Notices a partner whose disk hangs although it still answers, and resigns if the partner has the better disk. A primary that is alone resigns only to
- *  continue a detached journal, and keeps the node. */
+/** Notices a partner whose disk hangs although it still answers, and resigns if the partner has the better disk. A
+ *  primary that is alone resigns only to continue a detached journal, and keeps the node. */
 static void check_disks(struct primary *primary, uint64_t moved)
 {
     struct journal_writer *journal = primary->options.journal;
     const struct partner_report *partner = &primary->sender.partner;
     enum primary_mode mode = atomic_load(&primary->mode);
-    const struct disk_sample sample = {.own_fails = journal_writer_refuses_changes(journal), .own_busy_ns = journal_writer_busy_ns(journal),
-                                       .partner_is_behind = primary->recording && partner->has_journal && partner->synced < primary->sender.next,
+    const struct disk_sample sample = {.own_fails = journal_writer_refuses_changes(journal),
+                                       .own_busy_ns = journal_writer_busy_ns(journal),
+                                       .partner_is_behind = primary->recording && partner->has_journal &&
+                                                            partner->synced < primary->sender.next,
                                        .partner_has_moved = moved > 0};
     enum disk_verdict verdict = disk_watch_check(&primary->disks, &sample);
     primary->partner_disk_hangs = verdict == DISK_OF_PARTNER_HANGS;
-    bool has_successor = mode == PARTNER_PAIRED && partner->has_journal && primary->handshake_done && !primary->removal_proposed;
+    bool has_successor =
+        mode == PARTNER_PAIRED && partner->has_journal && primary->handshake_done && !primary->removal_proposed;
     bool steps_down = (has_successor || DEFECT(RESIGNS_AGAIN)) && verdict == DISK_OF_PRIMARY_FAILS;
-    if (is_deposed(primary) || atomic_load(&primary->stopping) || !(steps_down || (mode == PARTNER_ALONE && journal_writer_needs_restart(journal))))
+    if (is_deposed(primary) || atomic_load(&primary->stopping) ||
+        !(steps_down || (mode == PARTNER_ALONE && journal_writer_needs_restart(journal))))
         return;
-    log_line(LOG_WARN, "copies", "resign", "", "%s", steps_down ? "the disk of this process fails or hangs: the node's other process takes over"
-                                                                : "the disk works again: this process restarts its role, to bring its journal up to date");
+    log_line(LOG_WARN, "copies", "resign", "", "%s",
+             steps_down ? "the disk of this process fails or hangs: the node's other process takes over"
+                        : "the disk works again: this process restarts its role, to bring its journal up to date");
     feed_set_deposed(primary->options.feed);
     feed_notify(primary->options.feed);
     primary->options.resign(primary->options.arg);
@@ -613,18 +653,22 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
 {
     struct primary *primary = watcher->data;
     bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || record_sender_is_waiting(&primary->sender);
-    uint64_t moved = stored_position(primary) - primary->checked_position, taken_ns = record_sender_last_progress_ns(&primary->sender);
+    uint64_t moved = stored_position(primary) - primary->checked_position,
+             taken_ns = record_sender_last_progress_ns(&primary->sender);
     if (primary->options.journal)
         check_disks(primary, moved);
-    if (primary->disks.own_is_late && record_sender_state(&primary->sender) == DIAL_OPEN && !atomic_load(&primary->stopping))
+    if (primary->disks.own_is_late && record_sender_state(&primary->sender) == DIAL_OPEN &&
+        !atomic_load(&primary->stopping))
         waited_for = false; /* both disks may stall. If the partner is dead, the council notices it */
     bool takes = taken_ns > primary->checked_taken_ns; /* a single large record may take long to send */
-    primary->unresponsive_checks = waited_for && !takes && primary->acks == primary->checked_acks ? primary->unresponsive_checks + 1 : 0;
+    primary->unresponsive_checks =
+        waited_for && !takes && primary->acks == primary->checked_acks ? primary->unresponsive_checks + 1 : 0;
     primary->checked_taken_ns = taken_ns;
     primary->checked_acks = primary->acks;
     primary->checked_position = stored_position(primary);
     if (primary->unresponsive_checks > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
-        record_sender_resume_reading(&primary->sender); /* the thread that was polling for the response may have stopped */
+        /* the thread that was polling for the response may have stopped */
+        record_sender_resume_reading(&primary->sender);
     if (atomic_load(&primary->stopped))
         run_state_machine(primary);
     if (!primary->recording)
@@ -636,9 +680,11 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
         check_slow_partner(primary, moved);
     else
         check_lost_backup(primary);
-    bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->unresponsive_checks >= CHECKS_SLOW);
+    bool is_futile =
+        is_deposed(primary) || (atomic_load(&primary->stopping) && primary->unresponsive_checks >= CHECKS_SLOW);
     /* with a journal, the thread that records checkpoints may be waiting, too */
-    if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary) || primary->options.journal))
+    if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary) ||
+                      primary->options.journal))
         abandon_partner(primary);
 }
 
@@ -670,15 +716,27 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     struct primary *primary = aligned_alloc(_Alignof(struct primary), sizeof *primary);
     if (!primary)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the node's other process");
-    *primary = (struct primary){.receiver.wake = flush_cb, .options = *options, .row = options->row, .entry = options->row.entry,
-                                .disable_requested = options->copies_disabled, .pause_ns = PAUSE_FIRST_NS};
-    primary->sender = (struct record_sender){.config = options->config, .node = options->node, .side = options->side, .segment = options->segment,
-                                             .journal = options->journal, .on_handshake = handshake_cb, .on_ack = ack_cb, .on_differing = differing_stripes_cb,
-                                             .on_lost = connection_lost_cb, .arg = primary};
+    *primary = (struct primary){.receiver.wake = flush_cb,
+                                .options = *options,
+                                .row = options->row,
+                                .entry = options->row.entry,
+                                .disable_requested = options->copies_disabled,
+                                .pause_ns = PAUSE_FIRST_NS};
+    primary->sender = (struct record_sender){.config = options->config,
+                                             .node = options->node,
+                                             .side = options->side,
+                                             .segment = options->segment,
+                                             .journal = options->journal,
+                                             .on_handshake = handshake_cb,
+                                             .on_ack = ack_cb,
+                                             .on_differing = differing_stripes_cb,
+                                             .on_lost = connection_lost_cb,
+                                             .arg = primary};
     primary->loop = ev_loop_new(EVFLAG_AUTO);
     pthread_mutex_init(&primary->awake_lock, NULL);
     pthread_mutex_init(&primary->lock, NULL);
-    enum mcomp_status code = primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
+    enum mcomp_status code =
+        primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
     if (code == MCOMP_OK)
         code = record_sender_open(&primary->sender, primary->loop, err);
     if (code != MCOMP_OK) {
@@ -744,14 +802,16 @@ void primary_stop(struct primary *primary)
     ev_async_send(primary->loop, &primary->wake);
     pthread_join(primary->thread, NULL);
     primary->started = false;
-    feed_abandon(primary->options.feed, &primary->receiver); /* keep counting changes, for primary_partner_is_identical() */
+    /* keep counting changes, for primary_partner_is_identical() */
+    feed_abandon(primary->options.feed, &primary->receiver);
     resync_stop(primary->resync);
     primary->resync = NULL;
 }
 
 bool primary_partner_is_identical(const struct primary *primary)
 {
-    return primary->recording && atomic_load(&primary->mode) == PARTNER_PAIRED && stored_position(primary) == feed_position(primary->options.feed);
+    return primary->recording && atomic_load(&primary->mode) == PARTNER_PAIRED &&
+           stored_position(primary) == feed_position(primary->options.feed);
 }
 
 void primary_free(struct primary *primary)

@@ -49,7 +49,8 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
 }
 
 /** Encodes a Records request by hand, so that the records are sent from the ring without copying. */
-static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes, bool with_timeline)
+static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records,
+                                       size_t bytes, bool with_timeline)
 {
     uint8_t inner[HEADER_BYTES + sizeof(struct timeline)], *in = inner;
     struct outgoing *message = outgoing_make(with_timeline ? sizeof inner : HEADER_BYTES);
@@ -96,7 +97,8 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
 static bool send_message(struct record_sender *sender, uint64_t confirmation, const uint8_t *records, size_t bytes)
 {
     uint64_t timeline_version = sender->journal ? journal_writer_timeline_version(sender->journal) : 0;
-    struct outgoing *message = encode_message(sender, sender->last_id + 1, records, bytes, timeline_version != sender->timeline_version);
+    struct outgoing *message =
+        encode_message(sender, sender->last_id + 1, records, bytes, timeline_version != sender->timeline_version);
     if (!message)
         return false;
     sender->timeline_version = timeline_version;
@@ -114,9 +116,12 @@ bool record_sender_send(struct record_sender *sender, uint64_t confirmation)
 {
     while (sender->in_flight < SENDER_IN_FLIGHT_MAX) {
         const uint8_t *records = NULL;
-        /* A resync starts with an empty message, so that the partner can prepare its journal before the first record. */
-        size_t bytes = sender->starts_resync ? 0 : segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
-        if ((bytes == 0 && confirmation == sender->last_confirmation && !sender->starts_resync) || !send_message(sender, confirmation, records, bytes))
+        /* A resync starts with an empty message, so that the partner can prepare its journal before the first
+         * record. */
+        size_t bytes =
+            sender->starts_resync ? 0 : segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
+        if ((bytes == 0 && confirmation == sender->last_confirmation && !sender->starts_resync) ||
+            !send_message(sender, confirmation, records, bytes))
             break;
     }
     return sender->in_flight < SENDER_IN_FLIGHT_MAX && sender->next != segment_changes_end(sender->segment);
@@ -177,7 +182,9 @@ static void read_report(struct record_sender *sender, uint64_t id, const Mcomp__
     if (!journal)
         return;
     sender->resync_id = id == sender->resync_id ? 0 : sender->resync_id;
-    partner->synced = sender->origin + (journal->synced < result->applied && !DEFECT(BACKUP_DISK_SKIPPED) ? journal->synced : result->applied);
+    partner->synced =
+        sender->origin +
+        (journal->synced < result->applied && !DEFECT(BACKUP_DISK_SKIPPED) ? journal->synced : result->applied);
     partner->has_checkpoint = journal->has_checkpoint && !sender->resync_id;
     partner->wants_checkpoint = journal->wants_checkpoint && !sender->resync_id;
     partner->history = journal->history;
@@ -196,7 +203,8 @@ static enum mcomp_status handle_sync(struct record_sender *sender, struct err *e
 static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, struct err *err)
 {
     struct sent_message *sent = &sender->sent[id % SENDER_IN_FLIGHT_MAX];
-    if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || sender->partner.applied != sent->end)
+    if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id ||
+        sender->partner.applied != sent->end)
         return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
     sender->in_flight--;
     sender->on_ack(sender->arg, sent->confirmation);
@@ -222,7 +230,8 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     } else if (result) {
         code = response->id == 0 ? handle_sync(sender, &err) : handle_ack(sender, response->id, &err);
     } else {
-        code = err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
+        code = err_set(&err, MCOMP_FAILED_PRECONDITION, "%s",
+                       response && response->message[0] ? response->message : "it sends an unexpected answer");
     }
     mcomp__copies__v1__response__free_unpacked(response, NULL);
     if (code != MCOMP_OK)
@@ -258,7 +267,8 @@ const char *record_sender_partner_address(const struct record_sender *sender)
 
 enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err)
 {
-    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
     enum lookup_of partners = sender->side == COUNCIL_HOME ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES;
     return dialler_open(&sender->dialler, sender->config, partners, loop, RESPONSE_BYTES_MAX, &calls, err);
 }

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The connection on which a primary sends records and confirmation requests to its partner, and receives acknowledgements. See
- *  docs/internals/replication.md.
+/** The connection on which a primary sends records and confirmation requests to its partner, and receives
+ *  acknowledgements. See docs/internals/replication.md.
  *
- *  Use it on the loop's thread, or on another thread while the loop is locked out. It connects on request and never reconnects by itself.
- *  Records are sent straight from the segment's ring, so they may be freed only after they are acknowledged or the connection is closed. */
+ *  Use it on the loop's thread, or on another thread while the loop is locked out. It connects on request and never
+ *  reconnects by itself.
+ *  Records are sent straight from the segment's ring, so they may be freed only after they are acknowledged or the
+ *  connection is closed. */
 #ifndef SERVER_REPLICATION_RECORD_SENDER_H
 #define SERVER_REPLICATION_RECORD_SENDER_H
 
@@ -20,11 +22,11 @@ struct sent_message {
 
 /** What the partner has last reported. Positions are those of the sender's segment. */
 struct partner_report {
-    bool follows;          /* It has records of this epoch. */
-    uint64_t applied;      /* Its memory has all records before this position. */
-    uint64_t synced;       /* So has its journal. Equal to `applied` unless both processes have a journal. */
-    bool has_journal;      /* Both processes have a journal, and the fields below are valid. */
-    bool has_checkpoint;   /* Its journal can be replayed. False until it has prepared the journal for a new resync. */
+    bool follows;        /* It has records of this epoch. */
+    uint64_t applied;    /* Its memory has all records before this position. */
+    uint64_t synced;     /* So has its journal. Equal to `applied` unless both processes have a journal. */
+    bool has_journal;    /* Both processes have a journal, and the fields below are valid. */
+    bool has_checkpoint; /* Its journal can be replayed. False until it has prepared the journal for a new resync. */
     bool wants_checkpoint;
     uint64_t history, committed; /* Of the data in its journal; valid only during `on_handshake`. */
 };
@@ -34,15 +36,16 @@ struct record_sender {
     /* Set by the owner. */
     const struct config *config; /* borrowed */
     uint32_t node;
-    enum council_side side;      /* Side of the sending process. */
-    struct segment *segment;     /* borrowed */
+    enum council_side side;         /* Side of the sending process. */
+    struct segment *segment;        /* borrowed */
     struct journal_writer *journal; /* borrowed; NULL without a journal */
-    uint64_t origin;             /* Position in the segment's records that the partner knows as 0. */
-    /** Handles the partner's handshake reply, which is in `partner`. Must call record_sender_seek() or return an error that explains the rejection.
-     *  `on_ack` follows shortly; records can be sent after that. */
+    uint64_t origin;                /* Position in the segment's records that the partner knows as 0. */
+    /** Handles the partner's handshake reply, which is in `partner`. Must call record_sender_seek() or return an error
+     *  that explains the rejection. `on_ack` follows shortly; records can be sent after that. */
     enum mcomp_status (*on_handshake)(void *arg, struct err *err);
-    /** `on_ack` reports that `partner` was updated, and that the confirmation request numbered `confirmation` is answered; that is 0 if the partner has
-     *  only synced. `on_differing` is called before it, with any stripes that were newly found to differ. */
+    /** `on_ack` reports that `partner` was updated, and that the confirmation request numbered `confirmation` is
+     *  answered; that is 0 if the partner has only synced. `on_differing` is called before it, with any stripes that
+     *  were newly found to differ. */
     void (*on_ack)(void *arg, uint64_t confirmation);
     void (*on_differing)(void *arg, const uint32_t *stripes, size_t count);
     /** Reports that connecting failed, or that the connection was lost or closed. */
@@ -51,12 +54,12 @@ struct record_sender {
     struct partner_report partner; /* Read-only for the owner. */
     /* Private. */
     struct dialler dialler;
-    uint64_t epoch, row;         /* Epoch and row entry sent in the handshake. */
-    bool starts_resync;          /* The next message starts a resync. */
-    uint64_t resync_id;          /* ID of the message that starts the resync, until it is acknowledged; otherwise 0. */
-    uint64_t next;               /* position of the next record to send */
-    uint64_t last_confirmation;  /* Last confirmation request sent. */
-    uint64_t timeline_version;   /* Version of the marks' timeline that was last sent on this connection, or 0. */
+    uint64_t epoch, row;        /* Epoch and row entry sent in the handshake. */
+    bool starts_resync;         /* The next message starts a resync. */
+    uint64_t resync_id;         /* ID of the message that starts the resync, until it is acknowledged; otherwise 0. */
+    uint64_t next;              /* position of the next record to send */
+    uint64_t last_confirmation; /* Last confirmation request sent. */
+    uint64_t timeline_version;  /* Version of the marks' timeline that was last sent on this connection, or 0. */
     uint64_t last_id;
     uint32_t in_flight;
     struct sent_message sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */
@@ -74,14 +77,16 @@ static inline void record_sender_close(struct record_sender *sender)
 /** Returns the partner's address, for log messages. */
 const char *record_sender_partner_address(const struct record_sender *sender);
 
-/** Starts connecting as the primary of `row`; `on_lost` is called if that fails. Returns false if out of memory. The sender must be disconnected. */
+/** Starts connecting as the primary of `row`; `on_lost` is called if that fails. Returns false if out of memory. The
+ *  sender must be disconnected. */
 MUST_CHECK bool record_sender_connect(struct record_sender *sender, const struct council_row *row);
 
-/** Sets the position of the first record to send. Set `starts_resync` to start a resync there. Call it from `on_handshake`. */
+/** Sets the position of the first record to send. Set `starts_resync` to start a resync there. Call it from
+ *  `on_handshake`. */
 void record_sender_seek(struct record_sender *sender, uint64_t first, bool starts_resync);
 
-/** Sends the available records, and the confirmation request `confirmation` if it is new. Returns true if it should be called again shortly,
- *  because a record is still being written and its writer will not notify us. */
+/** Sends the available records, and the confirmation request `confirmation` if it is new. Returns true if it should be
+ *  called again shortly, because a record is still being written and its writer will not notify us. */
 bool record_sender_send(struct record_sender *sender, uint64_t confirmation);
 
 /** Returns true if the partner still has to acknowledge or to sync something. */
@@ -96,9 +101,9 @@ bool record_sender_has_full_message(const struct record_sender *sender);
 /** Returns when the partner last accepted part of a pending message, or 0 if no output is pending. */
 uint64_t record_sender_last_progress_ns(const struct record_sender *sender);
 
-/** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the pending
- *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_poll(), so that it need not
- *  wake the loop. Returns true if the loop must be woken. */
+/** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the
+ *  pending acknowledgement triggers the next send. Set `polls` if the caller will read the response with
+ *  record_sender_poll(), so that it need not wake the loop. Returns true if the loop must be woken. */
 bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls);
 
 /** Processes pending acknowledgements on a thread other than the loop's. Returns true if the loop must be woken. */
@@ -107,7 +112,8 @@ bool record_sender_poll(struct record_sender *sender);
 /** Makes the loop's thread read acknowledgements again, after another thread has polled for them. */
 void record_sender_resume_reading(struct record_sender *sender);
 
-/** Closes the connection, and calls `on_lost` if it was open or connecting. Must not be called from a sender callback. */
+/** Closes the connection, and calls `on_lost` if it was open or connecting. Must not be called from a sender
+ *  callback. */
 static inline void record_sender_disconnect(struct record_sender *sender, const char *reason)
 {
     struct err err;

@@ -16,10 +16,12 @@
 #include "storage/segment/segment.h"
 
 #define COMPARE_BATCH 64u /* Stripes compared per step. */
-#define SEND_BATCH 16u     /* Stripes considered for sending per step. */
-#define PAUSE_FACTOR 12u     /* Initial pause after a step, as a multiple of the step's duration. */
-#define PAUSE_PER_WRITE_NS UINT64_C(50000) /* Pause allowed per concurrent write. With few writes, it is no longer than the step. */
-#define PAUSE_MAX_NS UINT64_C(100000000) /* Caps the pause, since a stall or a slow network can make a step very long. */
+#define SEND_BATCH 16u    /* Stripes considered for sending per step. */
+#define PAUSE_FACTOR 12u  /* Initial pause after a step, as a multiple of the step's duration. */
+/* Pause allowed per concurrent write. With few writes, it is no longer than the step. */
+#define PAUSE_PER_WRITE_NS UINT64_C(50000)
+/* Caps the pause, since a stall or a slow network can make a step very long. */
+#define PAUSE_MAX_NS UINT64_C(100000000)
 #define BITS 64u
 _Static_assert(BITS % SEND_BATCH == 0, "they are in one word of differs");
 
@@ -28,22 +30,26 @@ struct resync {
     void (*recorded)(void *arg);
     void *arg;
     uint32_t stripes;
-    _Atomic uint32_t replicated_stripes; /* Stripes whose changes are replicated: those that were found equal or have been sent. */
-    uint64_t step_ns, step_write_activity; /* Start time of the current step, and segment_write_activity() at that time. */
+    /* Stripes whose changes are replicated: those that were found equal or have been sent. */
+    _Atomic uint32_t replicated_stripes;
+    /* Start time of the current step, and segment_write_activity() at that time. */
+    uint64_t step_ns, step_write_activity;
     pthread_t thread;
-    pthread_mutex_t lock;    /* Guards the fields below. */
+    pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t changed;
     bool stopping;
-    bool requested;             /* A resync is requested. */
-    bool busy;               /* The thread is running a resync, or has not noticed its cancellation yet. */
-    uint64_t applied;        /* The copy has all records before this position. */
-    uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
-    _Atomic bool comparing;  /* True while the other copy may still report stripes that differ from ours. */
-    uint32_t *written;       /* segment_stripe_write_count() of each stripe at the start. Stored after `differs`; private to the thread. */
-    uint64_t differs[];      /* One bit per stripe. Private to the thread once `comparing` is cleared. */
+    bool requested;         /* A resync is requested. */
+    bool busy;              /* The thread is running a resync, or has not noticed its cancellation yet. */
+    uint64_t applied;       /* The copy has all records before this position. */
+    uint64_t end;           /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
+    _Atomic bool comparing; /* True while the other copy may still report stripes that differ from ours. */
+    /* segment_stripe_write_count() of each stripe at the start. Stored after `differs`; private to the thread. */
+    uint32_t *written;
+    uint64_t differs[]; /* One bit per stripe. Private to the thread once `comparing` is cleared. */
 };
 
-/** Waits until the copy has all records before `end` and `until_ns` has passed. Returns false if the resync was cancelled. */
+/** Waits until the copy has all records before `end` and `until_ns` has passed. Returns false if the resync was
+ *  cancelled. */
 static bool wait_for_partner(struct resync *resync, uint64_t end, uint64_t until_ns)
 {
     LOCK_GUARD(&resync->lock);
@@ -58,18 +64,20 @@ static void begin_step(struct resync *resync)
     resync->step_write_activity = segment_write_activity(resync->segment);
 }
 
-/** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more stripes are
- *  replicated, so the pauses are longest at the start and shrink to zero. */
+/** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more
+ *  stripes are replicated, so the pauses are longest at the start and shrink to zero. */
 static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
 {
-    uint64_t all = resync->stripes, followed = atomic_load(&resync->replicated_stripes), left = followed < all ? all - followed : 0;
+    uint64_t all = resync->stripes, followed = atomic_load(&resync->replicated_stripes),
+             left = followed < all ? all - followed : 0;
     uint64_t scaled_ns = took_ns * PAUSE_FACTOR * left / all * left / all;
     uint64_t most_ns = changes * PAUSE_PER_WRITE_NS > took_ns ? changes * PAUSE_PER_WRITE_NS : took_ns;
     most_ns = most_ns < PAUSE_MAX_NS ? most_ns : PAUSE_MAX_NS;
     return scaled_ns < most_ns ? scaled_ns : most_ns;
 }
 
-/** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was cancelled. */
+/** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was
+ *  cancelled. */
 static bool end_step(struct resync *resync)
 {
     uint64_t changes = segment_write_activity(resync->segment) - resync->step_write_activity;
@@ -81,7 +89,8 @@ static bool end_step(struct resync *resync)
     return wait_for_partner(resync, 0, now_ns + compute_pause_ns(resync, now_ns - resync->step_ns, changes));
 }
 
-/** Sends the checksums of all stripes and waits for the partner to compare them. Returns false on cancellation or error. */
+/** Sends the checksums of all stripes and waits for the partner to compare them. Returns false on cancellation or
+ *  error. */
 static bool compare_stripes(struct resync *resync)
 {
     uint64_t key = 0;
@@ -92,7 +101,8 @@ static bool compare_stripes(struct resync *resync)
     for (uint32_t first = 0; first < resync->stripes; first += COMPARE_BATCH) {
         uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
         begin_step(resync);
-        atomic_fetch_add(&resync->replicated_stripes, count); /* before sending, since resync_mark_differing() decrements it */
+        /* before sending, since resync_mark_differing() decrements it */
+        atomic_fetch_add(&resync->replicated_stripes, count);
         if (segment_resync_checksums(resync->segment, key, first, count, &err) != MCOMP_OK) {
             log_err(LOG_ERROR, "copies", "fill", "", &err);
             return false;
@@ -108,7 +118,8 @@ static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t write
 {
     struct segment *segment = resync->segment;
     uint32_t sent = 0;
-    for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SEND_BATCH) - 1); bits; bits &= bits - 1) {
+    for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SEND_BATCH) - 1); bits;
+         bits &= bits - 1) {
         uint32_t stripe = first + (uint32_t)__builtin_ctzll(bits);
         if (segment_stripe_write_count(segment, stripe) - resync->written[stripe] > writes)
             continue;
@@ -120,12 +131,13 @@ static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t write
     return sent;
 }
 
-/** Sends each differing stripe once, and returns their number. The busiest go last, because every write to a stripe that was sent must be
- *  replicated. */
+/** Sends each differing stripe once, and returns their number. The busiest go last, because every write to a stripe
+ *  that was sent must be replicated. */
 static uint32_t send_stripes(struct resync *resync)
 {
     uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->replicated_stripes);
-    for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) { /* the threshold grows until it reaches UINT32_MAX */
+    /* the threshold grows until it reaches UINT32_MAX */
+    for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) {
         for (uint32_t first = 0; first < resync->stripes; first += SEND_BATCH) {
             begin_step(resync);
             uint32_t now = send_batch(resync, first, writes);
@@ -161,7 +173,8 @@ static void run_resync(struct resync *resync)
     resync->end = end;
     pthread_mutex_unlock(&resync->lock);
     resync->recorded(resync->arg);
-    snprintf(keys, sizeof keys, "stripes=%" PRIu32 " sent=%" PRIu32 " took_ms=%" PRIu64, resync->stripes, sent, (clock_mono_ns() - begin_ns) / 1000000);
+    snprintf(keys, sizeof keys, "stripes=%" PRIu32 " sent=%" PRIu32 " took_ms=%" PRIu64, resync->stripes, sent,
+             (clock_mono_ns() - begin_ns) / 1000000);
     log_line(LOG_INFO, "copies", "fill", keys, "sending the final changes to the second copy");
 }
 
@@ -186,7 +199,8 @@ static void *resync_main(void *arg)
 
 uint64_t resync_progress_bytes(const struct resync *resync)
 {
-    uint64_t size = segment_size(resync->segment), part = size / resync->stripes * atomic_load(&resync->replicated_stripes);
+    uint64_t size = segment_size(resync->segment),
+             part = size / resync->stripes * atomic_load(&resync->replicated_stripes);
     return atomic_load(&resync->comparing) ? 0 : part < size ? part : size;
 }
 
@@ -247,13 +261,19 @@ static void resync_free(struct resync *resync)
     free(resync);
 }
 
-enum mcomp_status resync_start(struct resync **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)
+enum mcomp_status resync_start(struct resync **out, struct segment *segment, void (*recorded)(void *arg), void *arg,
+                               struct err *err)
 {
     uint32_t stripes = segment_stripe_count(segment), words = stripes / BITS + 1;
-    struct resync *resync = calloc(1, sizeof *resync + words * sizeof *resync->differs + stripes * sizeof *resync->written);
+    struct resync *resync =
+        calloc(1, sizeof *resync + words * sizeof *resync->differs + stripes * sizeof *resync->written);
     if (!resync)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for resyncing the second copy");
-    *resync = (struct resync){.segment = segment, .recorded = recorded, .arg = arg, .stripes = stripes, .written = (uint32_t *)(resync->differs + words)};
+    *resync = (struct resync){.segment = segment,
+                              .recorded = recorded,
+                              .arg = arg,
+                              .stripes = stripes,
+                              .written = (uint32_t *)(resync->differs + words)};
     pthread_mutex_init(&resync->lock, NULL);
     clock_cond_init(&resync->changed);
     int rc = pthread_create(&resync->thread, NULL, resync_main, resync);

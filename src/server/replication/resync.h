@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Resyncs the partner's copy while clients keep working. A thread records the checksums of all stripes, then the stripes that differ, then
- *  the sessions. See docs/internals/replication.md. */
+/** Resyncs the partner's copy while clients keep working. A thread records the checksums of all stripes, then the
+ *  stripes that differ, then the sessions. See docs/internals/replication.md. */
 #ifndef SERVER_REPLICATION_RESYNC_H
 #define SERVER_REPLICATION_RESYNC_H
 
@@ -13,9 +13,11 @@
 struct resync;
 struct segment;
 
-/** Starts the resync thread, initially idle. It calls `recorded` once everything that the copy needs has been recorded. Errors:
+/** Starts the resync thread, initially idle. It calls `recorded` once everything that the copy needs has been recorded.
+ *  Errors:
  *  RESOURCE_EXHAUSTED, those of pthread_create(3). */
-MUST_CHECK enum mcomp_status resync_start(struct resync **resync, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err);
+MUST_CHECK enum mcomp_status resync_start(struct resync **resync, struct segment *segment, void (*recorded)(void *arg),
+                                          void *arg, struct err *err);
 
 /** Stops the thread. Recording must already be off, so that it cannot block on a full ring. Accepts NULL. */
 void resync_stop(struct resync *resync);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The copy of a process that is not in sync, as a source for a node whose primary has lost its disk. That copy may lack acknowledged changes, so only an
- *  operator can choose it. Used only on the main loop. */
+/** The copy of a process that is not in sync, as a source for a node whose primary has lost its disk. That copy may
+ *  lack acknowledged changes, so only an operator can choose it. Used only on the main loop. */
 #ifndef SERVER_REPLICATION_STANDBY_COPY_H
 #define SERVER_REPLICATION_STANDBY_COPY_H
 
@@ -21,8 +21,9 @@ struct standby_copy {
 
 struct standby_copy standby_copy_describe(const struct backup *backup);
 
-/** Stores in the journal that the copy is stale, so that it gets a new identity when it is served. Does not block. Errors: ABORTED while the disk is still
- *  writing that, so repeat the call; FAILED_PRECONDITION if the copy is not usable. */
+/** Stores in the journal that the copy is stale, so that it gets a new identity when it is served. Does not block.
+ *  Errors: ABORTED while the disk is still writing that, so repeat the call; FAILED_PRECONDITION if the copy is not
+ *  usable. */
 MUST_CHECK enum mcomp_status standby_copy_accept(struct backup *backup, struct err *err);
 
 /** Writes why the node waits for its unreachable primary, and what the operator can do. The journal must be open. */

@@ -17,7 +17,8 @@
 #include "storage/segment/txn/transaction.h"
 
 #define DIRECT_READ_BYTES (16u << 10) /* Reads of at least this size are sent from the segment without copying. */
-#define DIRECT_READ_MAX (4u << 20)    /* Limit for direct reads: what the socket does not accept is copied while other clients wait. */
+/* Limit for direct reads: what the socket does not accept is copied while other clients wait. */
+#define DIRECT_READ_MAX (4u << 20)
 
 void execute_prefetch(const struct node *node, const struct wire_request *request)
 {
@@ -31,15 +32,17 @@ void execute_prefetch(const struct node *node, const struct wire_request *reques
 }
 
 /** Logs and counts a request. Not inlined, to keep the path without an operation log small. */
-static __attribute__((noinline)) void log_and_count(const struct executor *executor, const struct wire_request *request, const struct reply *reply,
-                                                    uint64_t payload)
+static __attribute__((noinline)) void log_and_count(const struct executor *executor, const struct wire_request *request,
+                                                    const struct reply *reply, uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
-    oplog_record(executor->node->oplog, executor->writer, &reply->caller->client, request, done && reply->aborted ? MCOMP_ABORTED : reply->status);
+    oplog_record(executor->node->oplog, executor->writer, &reply->caller->client, request,
+                 done && reply->aborted ? MCOMP_ABORTED : reply->status);
     traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-static ALWAYS_INLINE void count_request(const struct executor *executor, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+static ALWAYS_INLINE void count_request(const struct executor *executor, const struct wire_request *request,
+                                        const struct reply *reply, uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
     stats_count(executor->stats, request->op, reply->status, done ? payload : 0);
@@ -49,7 +52,8 @@ static ALWAYS_INLINE void count_request(const struct executor *executor, const s
         traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-void execute_record_stats(const struct executor *executor, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+void execute_record_stats(const struct executor *executor, const struct wire_request *request,
+                          const struct reply *reply, uint64_t payload)
 {
     count_request(executor, request, reply, payload);
 }
@@ -57,7 +61,8 @@ void execute_record_stats(const struct executor *executor, const struct wire_req
 /* ---- one request ---- */
 
 /** Prepares to send a long read straight from the segment. Defers to a worker if the range is being written. */
-static enum execute_result read_directly(const struct node *node, const struct wire_request *request, struct reply *reply)
+static enum execute_result read_directly(const struct node *node, const struct wire_request *request,
+                                         struct reply *reply)
 {
     if (buffers_are_full(node->buffers, &reply->caller->tenant->buffered))
         return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, buffers_full_text(node->buffers));
@@ -71,16 +76,18 @@ static enum execute_result read_directly(const struct node *node, const struct w
 /** Returns true if the request is too slow or too large for an I/O thread. */
 static inline bool needs_worker(const struct node *node, const struct operation *operation, uint64_t payload)
 {
-    return operation->flags & OP_SLOW || (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
+    return operation->flags & OP_SLOW ||
+           (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
 }
 
-static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor, const struct wire_request *request, uint64_t payload,
-                                                 struct reply *reply)
+static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor,
+                                                       const struct wire_request *request, uint64_t payload,
+                                                       struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
     if (!executor->may_sleep) {
-        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !executor->filter &&
-            !journal_writer_refuses_changes(executor->node->journal))
+        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX &&
+            !executor->filter && !journal_writer_refuses_changes(executor->node->journal))
             return read_directly(executor->node, request, reply);
         if (needs_worker(executor->node, operation, payload))
             return EXECUTED_WORKER;
@@ -90,14 +97,15 @@ static ALWAYS_INLINE enum execute_result run_operation(const struct executor *ex
         return EXECUTED_WORKER;
     }
     enum execute_result executed = operation->run(executor, request, reply);
-    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(executor->node->segment, &reply->wait.location,
-                                                                                                &reply->wait.writes))
+    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE &&
+           !segment_last_conflict(executor->node->segment, &reply->wait.location, &reply->wait.writes))
         executed = executor->may_sleep ? operation->run(executor, request, reply) : EXECUTED_WORKER;
     return executed;
 }
 
 /** Like run_operation(), for a caller to whom admission rules apply. */
-static __attribute__((noinline)) enum execute_result run_checked(const struct admission *admission, const struct wire_request *request, uint64_t payload,
+static __attribute__((noinline)) enum execute_result run_checked(const struct admission *admission,
+                                                                 const struct wire_request *request, uint64_t payload,
                                                                  struct reply *reply)
 {
     struct admission_verdict verdict;
@@ -105,15 +113,16 @@ static __attribute__((noinline)) enum execute_result run_checked(const struct ad
         return verdict.result;
     const struct executor *executor = &verdict.executor;
     enum execute_result executed = run_operation(executor, request, payload, reply);
-    /* The epoch changes when a table takes rights away. The request must then be checked again, and stop observing the memory. */
+    /* The epoch changes when a table takes rights away. The request must then be checked again, and stop observing the
+     * memory. */
     if (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_PAGE && !reply->wait.region_epoch &&
         admission_is_by_name(reply->caller, &server_operations[request->op]))
         reply->wait.region_epoch = segment_region_epoch(executor->node->segment);
     return executed;
 }
 
-static enum execute_result reject_request(const struct executor *executor, const struct wire_request *request, struct reply *reply,
-                                    enum mcomp_status status, const char *text)
+static enum execute_result reject_request(const struct executor *executor, const struct wire_request *request,
+                                          struct reply *reply, enum mcomp_status status, const char *text)
 {
     (void)reply_fail(executor->node, request, reply, status, text);
     execute_record_stats(executor, request, reply, 0);
@@ -122,23 +131,29 @@ static enum execute_result reject_request(const struct executor *executor, const
 
 /** Rejects a request during a restore. Not inlined, to keep the text buffer off the stack of other requests. */
 static __attribute__((noinline)) enum execute_result reject_while_restoring(const struct executor *executor,
-                                                                      const struct wire_request *request, struct reply *reply)
+                                                                            const struct wire_request *request,
+                                                                            struct reply *reply)
 {
     char text[RESTORE_REASON_BYTES];
-    /* A recovery reads the other nodes, where a transaction in doubt would keep its lines locked until this node serves. */
-    if (request->op == WIRE_OP_RESOLVE && restore_gate_replaces_lost_memory(executor->node->gate) && !DEFECT(DOUBT_BLOCKS_RECOVERY))
+    /* A recovery reads the other nodes, where a transaction in doubt would keep its lines locked until this node
+     * serves. */
+    if (request->op == WIRE_OP_RESOLVE && restore_gate_replaces_lost_memory(executor->node->gate) &&
+        !DEFECT(DOUBT_BLOCKS_RECOVERY))
         return reply_no_session(executor->node, request, reply);
-    return reject_request(executor, request, reply, MCOMP_UNAVAILABLE, restore_gate_format_reason(executor->node->gate, text));
+    return reject_request(executor, request, reply, MCOMP_UNAVAILABLE,
+                          restore_gate_format_reason(executor->node->gate, text));
 }
 
-static __attribute__((noinline)) enum execute_result reject_without_journal(const struct executor *executor, const struct wire_request *request,
+static __attribute__((noinline)) enum execute_result reject_without_journal(const struct executor *executor,
+                                                                            const struct wire_request *request,
                                                                             struct reply *reply)
 {
     struct journal_writer_status status;
     char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
     journal_writer_get_status(executor->node->journal, &status);
     text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* escape it: it contains a file name */
-    snprintf(text, sizeof text, "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
+    snprintf(text, sizeof text,
+             "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
     reply->position = 0;
     return reject_request(executor, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
 }
@@ -169,9 +184,11 @@ static uint64_t journal_position_of_reads(const struct node *node, const struct 
     return position;
 }
 
-/** Returns the journal position that the reply must wait for, or UINT64_MAX for all records so far. Reads wait only for writes to the bytes
- *  that they read. Status requests do not wait, so they are answered even if the disk hangs. */
-static __attribute__((noinline)) uint64_t journal_position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
+/** Returns the journal position that the reply must wait for, or UINT64_MAX for all records so far. Reads wait only for
+ *  writes to the bytes that they read. Status requests do not wait, so they are answered even if the disk hangs. */
+static __attribute__((noinline)) uint64_t journal_position_of(const struct node *node,
+                                                              const struct wire_request *request,
+                                                              const struct reply *reply)
 {
     switch (request->op) {
     case WIRE_OP_HELLO:
@@ -181,32 +198,46 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_DIAGNOSE:
     case WIRE_OP_CLIENTS:
     case WIRE_OP_END_CLIENTS:
-    case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory recovered from the journal gets a new epoch */
-    case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are already durable; a slow disk must not expire them */
-    case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
-    case WIRE_OP_READ: return segment_journal_required_position(node->segment, request->address - node->base, request->length);
-    case WIRE_OP_MULTI: return is_read_only(request->txn) ? journal_position_of_reads(node, request->txn) : UINT64_MAX;
+    case WIRE_OP_NEW_REGION_EPOCH:
+        return 0; /* memory recovered from the journal gets a new epoch */
+    /* its locks are already durable; a slow disk must not expire them */
+    case WIRE_OP_KEEP_OWNER:
+        return request->full->keep_owner->end ? UINT64_MAX : 0;
+    case WIRE_OP_RECOVER:
+        return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
+    case WIRE_OP_READ:
+        return segment_journal_required_position(node->segment, request->address - node->base, request->length);
+    case WIRE_OP_MULTI:
+        return is_read_only(request->txn) ? journal_position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
     case WIRE_OP_DICT_GET_MANY:
     case WIRE_OP_DICT_PEEK:
     case WIRE_OP_JOB_GET:
     case WIRE_OP_LIST_REGIONS:
-    case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */
-    case WIRE_OP_DICT_SCAN: return journal_position_of_part(node, request->full->dict_scan->part);
-    case WIRE_OP_JOB_SCAN: return journal_position_of_part(node, request->full->job_scan->part);
-    case WIRE_OP_JOB_WAIT: return 0; /* its reply is only a hint */
-    case WIRE_OP_OPEN_PART: return creates_structure(request) ? UINT64_MAX : journal_position_of_part(node, request->full->open_part->part);
-    default: return UINT64_MAX;
+    case WIRE_OP_LOG_READ:
+        return reply->position; /* these operations set reply->position themselves */
+    case WIRE_OP_DICT_SCAN:
+        return journal_position_of_part(node, request->full->dict_scan->part);
+    case WIRE_OP_JOB_SCAN:
+        return journal_position_of_part(node, request->full->job_scan->part);
+    case WIRE_OP_JOB_WAIT:
+        return 0; /* its reply is only a hint */
+    case WIRE_OP_OPEN_PART:
+        return creates_structure(request) ? UINT64_MAX : journal_position_of_part(node, request->full->open_part->part);
+    default:
+        return UINT64_MAX;
     }
 }
 
-/** Returns true for the steps by which memory gets a new owner. With rights by name, a power cut must not bring back the old owner, or its bytes. */
+/** Returns true for the steps by which memory gets a new owner. With rights by name, a power cut must not bring back
+ *  the old owner, or its bytes. */
 static bool changes_owners(const struct node *node, const struct wire_request *request)
 {
     if (request->op != WIRE_OP_EXECUTE) /* a Prepare always waits for the disk */
         return request->op == WIRE_OP_NEW_REGION_EPOCH;
     uint64_t header = region_header_address(config_grid_bytes(node->config));
-    for (const struct txn_item *item = request->txn->items; item < request->txn->items + request->txn->item_count; item++) {
+    for (const struct txn_item *item = request->txn->items; item < request->txn->items + request->txn->item_count;
+         item++) {
         if (item->address == header && txn_item_changes(item))
             return true;
     }
@@ -217,11 +248,17 @@ static bool changes_owners(const struct node *node, const struct wire_request *r
 static bool is_write(const struct wire_request *request)
 {
     switch (request->op) {
-    case WIRE_OP_DECIDE: return false; /* commit decisions must proceed, or transactions would keep their locks on other nodes */
-    case WIRE_OP_OPEN_SESSION: return true; /* sessions are needed only for writes */
-    case WIRE_OP_OPEN_PART: return creates_structure(request);
-    case WIRE_OP_MULTI: return !is_read_only(request->txn);
-    default: return server_operations[request->op].flags & OP_CHANGES;
+    /* commit decisions must proceed, or transactions would keep their locks on other nodes */
+    case WIRE_OP_DECIDE:
+        return false;
+    case WIRE_OP_OPEN_SESSION:
+        return true; /* sessions are needed only for writes */
+    case WIRE_OP_OPEN_PART:
+        return creates_structure(request);
+    case WIRE_OP_MULTI:
+        return !is_read_only(request->txn);
+    default:
+        return server_operations[request->op].flags & OP_CHANGES;
     }
 }
 
@@ -230,8 +267,11 @@ static inline bool is_blocked_by_journal(const struct node *node, const struct w
     return journal_writer_refuses_changes(node->journal) && is_write(request);
 }
 
-/** Returns true if the reply reveals data that a failing journal has not stored. An error is then better than a reply that never leaves. */
-static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node *node, const struct wire_request *request, const struct reply *reply)
+/** Returns true if the reply reveals data that a failing journal has not stored. An error is then better than a reply
+ *  that never leaves. */
+static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node *node,
+                                                               const struct wire_request *request,
+                                                               const struct reply *reply)
 {
     if (!journal_writer_refuses_changes(node->journal) || reply->status != MCOMP_OK || reply->data)
         return false;
@@ -245,14 +285,17 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     case WIRE_OP_JOB_SCAN:
     case WIRE_OP_JOB_GET:
     case WIRE_OP_LOG_READ:
-    case WIRE_OP_OPEN_PART: break;
+    case WIRE_OP_OPEN_PART:
+        break;
     case WIRE_OP_MULTI:
         if (!is_read_only(request->txn))
             return false;
         break;
-    default: return false;
+    default:
+        return false;
     }
-    struct feed_ticket ticket = feed_request(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);
+    struct feed_ticket ticket =
+        feed_request(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);
     return !feed_has_confirmed(node->feed, &ticket);
 }
 
@@ -280,13 +323,15 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
         return reject_request(executor, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
     /* Clients must never see bytes that a restore is replacing. */
-    MC_ASSERT(!MC_DEBUG || !admission.ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
+    MC_ASSERT(!MC_DEBUG || !admission.ticket ||
+              segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
     if (operation->flags & OP_RESTORES && reply->caller->claim)
         restore_gate_claim(node->gate, reply->caller->claim, request->operand);
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum execute_result executed = admission.rules ? run_checked(&admission, request, payload, reply) : run_operation(executor, request, payload, reply);
+    enum execute_result executed = admission.rules ? run_checked(&admission, request, payload, reply)
+                                                   : run_operation(executor, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->needs_disk = rights_use_patterns() && changes_owners(node, request);
         reply->position = reply->needs_disk ? UINT64_MAX : journal_position_of(node, request, reply);
@@ -304,16 +349,18 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     return reject_without_journal(executor, request, reply);
 }
 
-void execute_finish_direct_read(const struct executor *executor, const struct wire_request *request, const struct reply *reply)
+void execute_finish_direct_read(const struct executor *executor, const struct wire_request *request,
+                                const struct reply *reply)
 {
     segment_release(executor->node->segment, request->address - executor->node->base, request->length);
     restore_gate_leave(executor->node->gate, executor->writer, reply->ticket);
 }
 
-enum execute_result execute_rejection(const struct executor *executor, const struct wire_request *request, struct reply *reply,
-                              enum mcomp_status status, const char *text)
+enum execute_result execute_rejection(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply, enum mcomp_status status, const char *text)
 {
-    bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && wait_kind_polls_pages(reply->wait.kind));
+    bool is_retryable =
+        status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && wait_kind_polls_pages(reply->wait.kind));
     if (is_retryable || !(server_operations[request->op].flags & OP_RECORDED))
         return reject_request(executor, request, reply, status, text);
     struct admission admission;
@@ -340,8 +387,8 @@ static ALWAYS_INLINE void add_to_totals(struct request_totals *tally, uint64_t b
     tally->bytes += bytes;
 }
 
-static ALWAYS_INLINE void count_short_requests(const struct executor *executor, const struct caller *caller, enum wire_op op,
-                                               const struct request_totals *tally)
+static ALWAYS_INLINE void count_short_requests(const struct executor *executor, const struct caller *caller,
+                                               enum wire_op op, const struct request_totals *tally)
 {
     if (tally->count == 0)
         return;
@@ -363,10 +410,12 @@ static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, ui
     const struct wire_request *message = &request->message;
     if (request->id_bytes)
         return wire_put_short_result(out, request->body, request->id_bytes, message);
-    return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length) : wire_put_write_result(out, message->id);
+    return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length)
+                                       : wire_put_write_result(out, message->id);
 }
 
-unsigned execute_short(const struct executor *executor, const struct request *request, unsigned count, struct reply *reply)
+unsigned execute_short(const struct executor *executor, const struct request *request, unsigned count,
+                       struct reply *reply)
 {
     const struct node *node = executor->node;
     const struct caller *caller = reply->caller;
@@ -380,14 +429,16 @@ unsigned execute_short(const struct executor *executor, const struct request *re
     for (; done < count && is_plain(node, request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;
-        if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
+        if (offset >= node->size || length > node->size - offset || length > length_max ||
+            (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
             break;
         bool is_read = message->op == WIRE_OP_READ;
         if (!admission_allows(&admission, is_read ? ACCESS_READ_BYTES : ACCESS_WRITE_BYTES, message->address, length))
             break;
         uint8_t *data = put_reply_header(request, out);
         if ((is_read ? segment_read(node->segment, offset, length, data, false)
-                      : segment_write(node->segment, executor->writer, offset, length, message->data, false)) != SEGMENT_DONE)
+                     : segment_write(node->segment, executor->writer, offset, length, message->data, false)) !=
+            SEGMENT_DONE)
             break;
         if (node->oplog)
             oplog_record(node->oplog, executor->writer, &caller->client, message, MCOMP_OK);

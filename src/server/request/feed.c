@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A receiver may become awaited just as a reply is about to be sent. The reply then neither leaves too early nor waits forever:
+/* A receiver may become awaited just as a reply is about to be sent. The reply then neither leaves too early nor waits
+ * forever:
  *
  *    reply                                       receiver
  *    1  read the position of its records         a  awaited = true
@@ -7,8 +8,9 @@
  *    3  number a confirmation request            c  answer all confirmation requests so far
  *    4  if the receiver is awaited, wake it
  *
- * If 2 precedes a, the reply is sent, but b follows 1, so the receiver gets the reply's records before it counts as in sync. Otherwise the
- * reply waits. If 4 precedes a, the receiver is not woken, but 3 precedes c, so it answers the request anyway. */
+ * If 2 precedes a, the reply is sent, but b follows 1, so the receiver gets the reply's records before it counts as in
+ * sync. Otherwise the reply waits. If 4 precedes a, the receiver is not woken, but 3 precedes c, so it answers the
+ * request anyway. */
 #include "server/request/feed.h"
 
 #include <pthread.h>
@@ -74,7 +76,8 @@ uint64_t feed_subscribe(struct feed *feed, struct receiver *receiver, bool has_a
     return first;
 }
 
-static void unsubscribe(struct feed *feed, struct receiver *receiver, void (*when_none_is_left)(struct segment *segment))
+static void unsubscribe(struct feed *feed, struct receiver *receiver,
+                        void (*when_none_is_left)(struct segment *segment))
 {
     LOCK_GUARD(&feed->lock);
     receiver->subscribed = false;
@@ -172,7 +175,8 @@ struct feed_ticket feed_issue_ticket(struct feed *feed, uint64_t position, bool 
 {
     if (!is_any_awaited(feed, all) && !atomic_load(&feed->deposed))
         return (struct feed_ticket){0};
-    return (struct feed_ticket){all && DEFECT(VOTE_UNSYNCED) ? 0 : position, atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
+    return (struct feed_ticket){all && DEFECT(VOTE_UNSYNCED) ? 0 : position,
+                                atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
 }
 
 void feed_wake_awaited(struct feed *feed, bool spins)
@@ -205,7 +209,8 @@ bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticke
     if (ticket->confirmation == 0 || (DEFECT(READ_WITHOUT_BACKUP) && ticket->position == 0))
         return true;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->awaited) && (atomic_load(&at->answered) < ticket->confirmation || atomic_load(&at->stored) < ticket->position))
+        if (atomic_load(&at->awaited) &&
+            (atomic_load(&at->answered) < ticket->confirmation || atomic_load(&at->stored) < ticket->position))
             return false;
     return !atomic_load(&feed->deposed);
 }
@@ -220,7 +225,8 @@ bool feed_wait(struct feed *feed)
     LOCK_GUARD(&feed->wait_lock);
     atomic_fetch_add(&feed->waiting, 1); /* increment before checking, so that a later confirmation sees the waiter */
     bool confirmed;
-    while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) && !atomic_load(&feed->deposed))
+    while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) &&
+           !atomic_load(&feed->deposed))
         pthread_cond_wait(&feed->changed, &feed->wait_lock);
     atomic_fetch_sub(&feed->waiting, 1);
     return confirmed;
@@ -253,7 +259,8 @@ bool feed_is_deposed(const struct feed *feed)
 
 uint64_t feed_capacity(const struct config *config)
 {
-    uint64_t least = changes_min_capacity(config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size);
+    uint64_t least = changes_min_capacity(config->server.max_message < config->segment_size ? config->server.max_message
+                                                                                            : config->segment_size);
     return least > RING_BYTES ? least : RING_BYTES;
 }
 

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The feed of change records to their receivers: the node's backup process and its journal. See docs/internals/replication.md.
+/** The feed of change records to their receivers: the node's backup process and its journal. See
+ *  docs/internals/replication.md.
  *
- *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_request() and
- *  waits until it is confirmed, which is immediate if no receiver is awaited. Changes are recorded as long as any receiver is subscribed.
+ *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket
+ *  from feed_request() and waits until it is confirmed, which is immediate if no receiver is awaited. Changes are
+ *  recorded as long as any receiver is subscribed.
  *  An asynchronous receiver may let replies run briefly ahead of it (async_until_ns). */
 #ifndef SERVER_REQUEST_FEED_H
 #define SERVER_REQUEST_FEED_H
@@ -17,31 +19,36 @@ struct feed;
 
 /** A consumer of change records. Zero it and set the first two fields before feed_add_receiver(). */
 struct receiver {
-    /** Wakes the receiver because a reply is waiting for it. Called on any thread. If `spins` is set, that thread busy-polls for the
-     *  confirmation. */
+    /** Wakes the receiver because a reply is waiting for it. Called on any thread. If `spins` is set, that thread
+     *  busy-polls for the confirmation. */
     void (*wake)(struct receiver *receiver, bool spins);
-    bool needs_all;            /* Also needs changes to ranges that a resync has not copied yet. */
-    _Atomic uint64_t consumed; /* Records before this position are consumed. The ring retains any that a receiver still needs. */
-    _Atomic uint64_t stored;   /* Records before this position are stored safely. */
-    _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
-    _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
+    bool needs_all; /* Also needs changes to ranges that a resync has not copied yet. */
+    /* Records before this position are consumed. The ring retains any that a receiver still needs. */
+    _Atomic uint64_t consumed;
+    _Atomic uint64_t stored; /* Records before this position are stored safely. */
+    /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
+    _Atomic uint64_t answered;
+    /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
+    _Atomic uint64_t async_until_ns;
     /* private to feed.c */
-    _Atomic bool awaited;      /* Replies wait for this receiver. */
-    _Atomic bool subscribed;   /* Set between feed_subscribe() and feed_unsubscribe(). */
+    _Atomic bool awaited;    /* Replies wait for this receiver. */
+    _Atomic bool subscribed; /* Set between feed_subscribe() and feed_unsubscribe(). */
     struct receiver *next;
 };
 
 /** The confirmation that a reply waits for. A zeroed ticket is always confirmed. */
 struct feed_ticket {
-    uint64_t position;     /* Receivers must have the records before this position. */
-    uint64_t confirmation; /* Confirmation request that receivers must answer. The backup's answer proves that we are still the primary. */
+    uint64_t position; /* Receivers must have the records before this position. */
+    /* Confirmation request that receivers must answer. The backup's answer proves that we are still the primary. */
+    uint64_t confirmation;
 };
 
 struct feed_options {
     const struct config *config; /* borrowed */
     struct segment *segment;     /* borrowed; not in use yet */
     struct changes_ring *ring;   /* borrowed; feed_capacity() bytes, or NULL */
-    /** Called when more tickets are confirmed, or none ever will be. Runs on the thread that calls feed_advance() or feed_notify(). */
+    /** Called when more tickets are confirmed, or none ever will be. Runs on the thread that calls feed_advance() or
+     *  feed_notify(). */
     void (*confirmed)(void *arg);
     void *arg;
 };
@@ -59,20 +66,24 @@ void feed_close(struct feed *feed);
 /** Registers a receiver, which is borrowed until feed_close(). Call it before the segment is in use. */
 void feed_add_receiver(struct feed *feed, struct receiver *receiver);
 
-/** Subscribes the receiver and returns the position of its first record. Set `has_all` if it already has the same bytes and the segment is
- *  not in use yet. Otherwise it needs a resync, and only one may run at a time. May block briefly. */
+/** Subscribes the receiver and returns the position of its first record. Set `has_all` if it already has the same bytes
+ *  and the segment is not in use yet. Otherwise it needs a resync, and only one may run at a time. May block
+ *  briefly. */
 uint64_t feed_subscribe(struct feed *feed, struct receiver *receiver, bool has_all);
 
 /** Unsubscribes the receiver. Recording stops if it was the last one. */
 void feed_unsubscribe(struct feed *feed, struct receiver *receiver);
 
-/** Unsubscribes the receiver for good. Changes still advance feed_position(), which shows whether the receiver has missed any. Thread-safe. */
+/** Unsubscribes the receiver for good. Changes still advance feed_position(), which shows whether the receiver has
+ *  missed any. Thread-safe. */
 void feed_abandon(struct feed *feed, struct receiver *receiver);
 
-/** Frees consumed records and wakes waiters. The receiver's thread calls it after advancing `consumed`, `stored` or `answered`. */
+/** Frees consumed records and wakes waiters. The receiver's thread calls it after advancing `consumed`, `stored` or
+ *  `answered`. */
 void feed_advance(struct feed *feed, struct receiver *receiver);
 
-/** Makes replies wait for the receiver from now on. Returns a position that covers all replies sent without waiting for it. */
+/** Makes replies wait for the receiver from now on. Returns a position that covers all replies sent without waiting for
+ *  it. */
 uint64_t feed_start_awaiting(struct feed *feed, struct receiver *receiver);
 
 /** Stops replies from waiting for the receiver. Call feed_notify() afterwards. */
@@ -84,10 +95,12 @@ void feed_notify(struct feed *feed);
 /** Wakes all other subscribed receivers, for records that no reply will request. Thread-safe. */
 void feed_wake_others(struct feed *feed, const struct receiver *receiver);
 
-/** Returns the position up to which replies may have been sent, given that `stored` bounds it. Read `stored` before the call. Thread-safe. */
+/** Returns the position up to which replies may have been sent, given that `stored` bounds it. Read `stored` before the
+ *  call. Thread-safe. */
 uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored);
 
-/** Returns the number of confirmation requests so far. Reread it after feed_start_awaiting(), since the receiver is not woken for earlier ones. */
+/** Returns the number of confirmation requests so far. Reread it after feed_start_awaiting(), since the receiver is not
+ *  woken for earlier ones. */
 uint64_t feed_request_count(const struct feed *feed);
 
 /* ---- waiting for confirmation ---- */
@@ -95,22 +108,24 @@ uint64_t feed_request_count(const struct feed *feed);
 /** Returns a position that covers everything that completed operations have written or read. Thread-safe. */
 uint64_t feed_position(const struct feed *feed);
 
-/** Requests confirmation of the records before `position`. Set `spins` if this thread will busy-poll for it with primary_poll_acks().
+/** Requests confirmation of the records before `position`. Set `spins` if this thread will busy-poll for it with
+ *  primary_poll_acks().
  *  Thread-safe; does not block. */
 struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins);
 
 /** Like feed_request(), but also waits for asynchronous receivers. Use it for replies that other nodes act on. */
 struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins);
 
-/** The two halves of feed_request(), or with `all` of feed_request_all(), for a thread that wakes the receivers once for several tickets. */
+/** The two halves of feed_request(), or with `all` of feed_request_all(), for a thread that wakes the receivers once
+ *  for several tickets. */
 struct feed_ticket feed_issue_ticket(struct feed *feed, uint64_t position, bool all);
 void feed_wake_awaited(struct feed *feed, bool spins);
 
 /** Returns true if the ticket is confirmed. Thread-safe. */
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket);
 
-/** Blocks until all receivers, including asynchronous ones, have all records so far. Returns false if the reply must not be sent, because
- *  the server is stopping or is no longer the primary. Returns true at once if `feed` is NULL. */
+/** Blocks until all receivers, including asynchronous ones, have all records so far. Returns false if the reply must
+ *  not be sent, because the server is stopping or is no longer the primary. Returns true at once if `feed` is NULL. */
 MUST_CHECK bool feed_wait(struct feed *feed);
 
 /** Makes feed_wait() stop blocking, for shutdown. Accepts NULL. */

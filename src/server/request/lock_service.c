@@ -16,24 +16,26 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 
-#define BYTES_MAX (128u << 20)     /* Memory limit for owners, locks and waiting requests. */
-/* Time for clients to reclaim their locks after a restart. It is longer than for a single lost connection, because all clients reconnect at
- * once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing harm. */
+#define BYTES_MAX (128u << 20) /* Memory limit for owners, locks and waiting requests. */
+/* Time for clients to reclaim their locks after a restart. It is longer than for a single lost connection, because all
+ * clients reconnect at once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing
+ * harm. */
 #define GRACE_NS UINT64_C(5000000000)
-_Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000), "a restart must not shorten the lease of a detached owner");
-#define TICKET_BYTES 10u        /* Maximum length of a ticket as a varint. */
-#define RESTORE_POLL_NS 50000000u        /* Interval for checking whether a restore has finished. */
+_Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000),
+               "a restart must not shorten the lease of a detached owner");
+#define TICKET_BYTES 10u          /* Maximum length of a ticket as a varint. */
+#define RESTORE_POLL_NS 50000000u /* Interval for checking whether a restore has finished. */
 
 struct lock_service {
     const struct node *node; /* borrowed */
     pthread_mutex_t lock;    /* Guards the fields below. */
     struct lockmgr *owners;
-    struct alarm tick;       /* Fires when a lock timer is due. */
-    uint64_t tick_ns;        /* When `tick` fires, or UINT64_MAX if it is not set. */
+    struct alarm tick; /* Fires when a lock timer is due. */
+    uint64_t tick_ns;  /* When `tick` fires, or UINT64_MAX if it is not set. */
     uint64_t closed_until_ns;
     bool stopping;
-    uint32_t writer;         /* Writer index of the thread that holds the mutex. */
-    uint64_t busy;           /* Address of a lock word that another writer blocked, or 0. */
+    uint32_t writer; /* Writer index of the thread that holds the mutex. */
+    uint64_t busy;   /* Address of a lock word that another writer blocked, or 0. */
 };
 
 /* ---- checks ---- */
@@ -41,7 +43,9 @@ struct lock_service {
 static enum mcomp_status check_lock_word(const struct node *node, uint64_t address, struct err *err)
 {
     if (address % ATOMIC_WORD_BYTES)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address, ATOMIC_WORD_BYTES);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
+                       ATOMIC_WORD_BYTES);
     return node_check_range(node, address, ATOMIC_WORD_BYTES, err);
 }
 
@@ -52,7 +56,8 @@ static enum mcomp_status check_owner(const ProtobufCBinaryData *owner, struct er
     return err_set(err, MCOMP_INVALID_ARGUMENT, "an owner is %u random bytes, not %zu", LOCKMGR_ID_BYTES, owner->len);
 }
 
-static enum mcomp_status check_ticket(const struct node *node, uint64_t address, const ProtobufCBinaryData *owner, uint64_t ticket, struct err *err)
+static enum mcomp_status check_ticket(const struct node *node, uint64_t address, const ProtobufCBinaryData *owner,
+                                      uint64_t ticket, struct err *err)
 {
     enum mcomp_status code = check_lock_word(node, address, err);
     if (code == MCOMP_OK && ticket == 0)
@@ -68,10 +73,12 @@ enum mcomp_status check_take(const struct node *node, const struct wire_request 
         return code;
     uint32_t lease_ms_max = take->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS_MAX;
     if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > lease_ms_max))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, LOCKMGR_LEASE_MS_MIN, lease_ms_max);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms,
+                       LOCKMGR_LEASE_MS_MIN, lease_ms_max);
     size_t name_bytes = strlen(take->name);
     if (name_bytes > LOCKMGR_NAME_BYTES_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u", name_bytes, LOCKMGR_NAME_BYTES_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u",
+                       name_bytes, LOCKMGR_NAME_BYTES_MAX);
     return MCOMP_OK;
 }
 
@@ -90,7 +97,8 @@ enum mcomp_status check_holders(const struct node *node, const struct wire_reque
 {
     const Mcomp__V1__Holders *holders = request->full->holders;
     if (holders->wait_ms > LOCKMGR_WATCH_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", holders->wait_ms, LOCKMGR_WATCH_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
+                       holders->wait_ms, LOCKMGR_WATCH_MS_MAX);
     return check_lock_word(node, holders->address, err);
 }
 
@@ -101,24 +109,35 @@ static const struct {
     enum mcomp_status status;
     const char *text;
 } refusals[] = {
-    [LOCKMGR_NO_MEMORY] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no space for more locks, lock owners or waiting lock requests; try again later"},
-    [LOCKMGR_TOO_MANY_TICKETS] = {MCOMP_FAILED_PRECONDITION,
-    "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
-                                                "another client"},
+    [LOCKMGR_NO_MEMORY] =
+        {MCOMP_RESOURCE_EXHAUSTED,
+         "the node has no space for more locks, lock owners or waiting lock requests; try again later"},
+    [LOCKMGR_TOO_MANY_TICKETS] =
+        {MCOMP_FAILED_PRECONDITION,
+         "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
+         "another client"},
     /* Clients would repeat RESOURCE_EXHAUSTED, and hold up the releases behind it. */
-    [LOCKMGR_TOO_MANY_OWNERS] = {MCOMP_FAILED_PRECONDITION,
-                                 "the user holds or waits for 65536 locks on this node through gRPC, which is the maximum: release some"},
-    [LOCKMGR_RETRY] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
-                                         "stopping; send it again"},
-    [LOCKMGR_REPLACED] = {MCOMP_NOT_FOUND,
-    "the lock may be elsewhere by now: its bytes were replaced after the client had begun to ask for it, by a restore or "
-                                          "by a program that wrote there; look up its name again"},
-    [LOCKMGR_NEWER_CONNECTION] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
-    [LOCKMGR_DISCONNECTED] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
-    [LOCKMGR_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
+    [LOCKMGR_TOO_MANY_OWNERS] =
+        {MCOMP_FAILED_PRECONDITION,
+         "the user holds or waits for 65536 locks on this node through gRPC, which is the maximum: release some"},
+    [LOCKMGR_RETRY] =
+        {MCOMP_UNAVAILABLE,
+         "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
+         "stopping; send it again"},
+    [LOCKMGR_REPLACED] =
+        {MCOMP_NOT_FOUND,
+         "the lock may be elsewhere by now: its bytes were replaced after the client had begun to ask for it, by a restore or "
+         "by a program that wrote there; look up its name again"},
+    [LOCKMGR_NEWER_CONNECTION] = {MCOMP_FAILED_PRECONDITION,
+                                  "the owner has sent requests on a newer connection: use one at a time"},
+    [LOCKMGR_DISCONNECTED] = {MCOMP_FAILED_PRECONDITION,
+                              "the owner has sent requests on a newer connection: use one at a time"},
+    [LOCKMGR_MISUSE] = {MCOMP_FAILED_PRECONDITION,
+                        "the owner has used this ticket for another lock, or in another way: use each number once"},
 };
 
-static enum execute_result reply_error(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum lockmgr_result outcome)
+static enum execute_result reply_error(const struct executor *executor, const struct wire_request *request,
+                                       struct reply *reply, enum lockmgr_result outcome)
 {
     return reply_fail(executor->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
@@ -134,19 +153,20 @@ static Mcomp__V1__TakeResult build_take_result(const struct lockmgr_grant *grant
     return result;
 }
 
-/** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for LOCKMGR_DONE. If out of memory, the
- *  connection is closed instead. */
-static void reply_to_waiter(struct lock_service *locks, struct retained_request *retained, enum lockmgr_result outcome, Mcomp__V1__Response__ResultCase which,
-                            void *result)
+/** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for LOCKMGR_DONE.
+ *  If out of memory, the connection is closed instead. */
+static void reply_to_waiter(struct lock_service *locks, struct retained_request *retained, enum lockmgr_result outcome,
+                            Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(retained->request.message.id, which, result);
     retained->status = refusals[outcome].status;
     size_t capacity = outcome == LOCKMGR_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
     retained->reply = malloc(capacity);
     if (retained->reply) {
-        const uint8_t *end = outcome == LOCKMGR_DONE ? wire_put_message(retained->reply, &response.base)
-                                                 : reply_put_error(locks->node, retained->reply, &retained->request.message, retained->status,
-                                                                   refusals[outcome].text);
+        const uint8_t *end = outcome == LOCKMGR_DONE
+                                 ? wire_put_message(retained->reply, &response.base)
+                                 : reply_put_error(locks->node, retained->reply, &retained->request.message,
+                                                   retained->status, refusals[outcome].text);
         retained->reply_bytes = (size_t)(end - retained->reply);
     }
     waiting_remove_lock_waiter(locks->node->waiting, retained);
@@ -185,7 +205,8 @@ static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outco
     result.unclaimed = view.unclaimed;
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
-        retained->position = segment_journal_required_position(node->segment, retained->request.message.address - node->base, 8);
+        retained->position =
+            segment_journal_required_position(node->segment, retained->request.message.address - node->base, 8);
     reply_to_waiter(arg, retained, one ? outcome : LOCKMGR_NO_MEMORY, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
@@ -213,7 +234,8 @@ static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t param
 {
     struct lock_service *locks = arg;
     const struct node *node = locks->node;
-    enum segment_outcome outcome = segment_cas(node->segment, locks->writer, address - node->base, *found, params, found, false);
+    enum segment_outcome outcome =
+        segment_cas(node->segment, locks->writer, address - node->base, *found, params, found, false);
     if (outcome == SEGMENT_BUSY)
         locks->busy = address;
     return outcome == SEGMENT_DONE;
@@ -237,11 +259,13 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
 
 static bool may_hold_cb(void *arg UNUSED, const struct lockmgr_conn *lock_conn, uint64_t address)
 {
-    const struct conn *conn = (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
+    const struct conn *conn =
+        (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
     uint64_t end = address + ATOMIC_WORD_BYTES;
     if (conn->caller.has_patterns)
         return name_rights_could_write(&conn->io->server->node, conn->rights, address, end);
-    return !conn->rights || (rights_cover_range(conn->rights, false, address, end) && rights_cover_range(conn->rights, true, address, end));
+    return !conn->rights || (rights_cover_range(conn->rights, false, address, end) &&
+                             rights_cover_range(conn->rights, true, address, end));
 }
 
 /* ---- request handlers ---- */
@@ -260,8 +284,10 @@ static struct lockmgr_conn *lock_conn_of(const struct caller *caller)
     return &caller->conn->contact;
 }
 
-/** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many waiting requests. */
-static struct retained_request *retain_request(const struct executor *executor, const struct wire_request *request, const struct reply *reply)
+/** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many
+ *  waiting requests. */
+static struct retained_request *retain_request(const struct executor *executor, const struct wire_request *request,
+                                               const struct reply *reply)
 {
     const struct request args = {.message = *request};
     struct retained_request *retained = request_retain(reply->caller->conn, &args, NULL, false);
@@ -276,11 +302,19 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
     struct lock_service *locks = executor->node->locks;
     const struct caller *caller = reply->caller;
     const Mcomp__V1__Take *params = request->full->take;
-    const struct lockmgr_request args = {.id = owner_id_of(caller, &params->owner), .ticket = params->ticket, .address = params->address,
-        .value = params->value,
-                                        .memory_id = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
-                                        .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
-                                        .user = caller->client.who, .detached = params->detached};
+    const struct lockmgr_request args = {.id = owner_id_of(caller, &params->owner),
+                                         .ticket = params->ticket,
+                                         .address = params->address,
+                                         .value = params->value,
+                                         .memory_id = params->memory,
+                                         .shared = params->shared,
+                                         .wait_ms = params->wait_ms,
+                                         .lease_ms = params->lease_ms,
+                                         .waited_ns =
+                                             params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0,
+                                         .name = params->name,
+                                         .user = caller->client.who,
+                                         .detached = params->detached};
     struct lockmgr_grant grant = {0};
     struct lockmgr_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
@@ -292,30 +326,40 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
         if (retained)
             lockmgr_attach_request(ticket, retained);
         else
-            outcome = lockmgr_release(locks->owners, lock_conn_of(caller), &args, now_ns, &held) == LOCKMGR_DONE ? LOCKMGR_NO_MEMORY : LOCKMGR_RETRY;
+            outcome = lockmgr_release(locks->owners, lock_conn_of(caller), &args, now_ns, &held) == LOCKMGR_DONE
+                          ? LOCKMGR_NO_MEMORY
+                          : LOCKMGR_RETRY;
     }
     release_service(locks);
     if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
     Mcomp__V1__TakeResult result = build_take_result(&grant);
-    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result))
+                                   : reply_error(executor, request, reply, outcome);
 }
 
-enum execute_result run_release(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_release(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Release *params = request->full->release;
-    const struct lockmgr_request args = {.id = owner_id_of(reply->caller, &params->owner), .ticket = params->ticket, .address = params->address,
-                                        .value = params->value, .memory_id = params->memory};
+    const struct lockmgr_request args = {.id = owner_id_of(reply->caller, &params->owner),
+                                         .ticket = params->ticket,
+                                         .address = params->address,
+                                         .value = params->value,
+                                         .memory_id = params->memory};
     bool held;
     acquire_service(locks, executor->writer);
-    if (executor->refusal && !lockmgr_has_ticket(locks->owners, &args.id, args.ticket, args.address)) { /* a client may forget a lock that it has lost */
+    /* a client may forget a lock that it has lost */
+    if (executor->refusal && !lockmgr_has_ticket(locks->owners, &args.id, args.ticket, args.address)) {
         release_service(locks);
         return reply_fail(executor->node, request, reply, executor->refusal->code, executor->refusal->text);
     }
-    enum lockmgr_result outcome = lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
+    enum lockmgr_result outcome =
+        lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
-    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held))
+                                   : reply_error(executor, request, reply, outcome);
 }
 
 uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)
@@ -323,7 +367,8 @@ uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)
     return REPLY_SMALL_BYTES + LOCKMGR_REPLY_MAX * TICKET_BYTES;
 }
 
-enum execute_result run_keep_owner(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_keep_owner(const struct executor *executor, const struct wire_request *request,
+                                   struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__KeepOwner *params = request->full->keep_owner;
@@ -332,15 +377,17 @@ enum execute_result run_keep_owner(const struct executor *executor, const struct
     uint64_t lost[LOCKMGR_REPLY_MAX];
     bool known;
     acquire_service(locks, executor->writer);
-    enum lockmgr_result outcome = lockmgr_renew(locks->owners, lock_conn_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    enum lockmgr_result outcome = lockmgr_renew(locks->owners, lock_conn_of(reply->caller), &id, params->end,
+                                                clock_mono_ns(), &known, lost, &result.n_lost);
     release_service(locks);
     result.known = known;
     result.lost = lost;
-    return outcome == LOCKMGR_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) :
-           reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result)
+                                   : reply_error(executor, request, reply, outcome);
 }
 
-enum execute_result run_holders(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_holders(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Holders *params = request->full->holders;
@@ -348,8 +395,8 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
     if (!retained)
         return reply_error(executor, request, reply, LOCKMGR_NO_MEMORY);
     acquire_service(locks, executor->writer);
-    enum lockmgr_result outcome =
-        lockmgr_watch(locks->owners, lock_conn_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), retained);
+    enum lockmgr_result outcome = lockmgr_watch(locks->owners, lock_conn_of(reply->caller), params->address,
+                                                params->seen, params->wait_ms, clock_mono_ns(), retained);
     release_service(locks);
     if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
@@ -359,7 +406,8 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
-static void notify_owners(struct conn *conn, void (*what)(struct lockmgr *owners, struct lockmgr_conn *lock_conn, uint64_t now_ns))
+static void notify_owners(struct conn *conn,
+                          void (*what)(struct lockmgr *owners, struct lockmgr_conn *lock_conn, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
     if (!conn->contact.number)
@@ -388,7 +436,8 @@ enum lockmgr_conn_need lock_service_conn_need(const struct conn *conn)
 
 /* ---- timers ---- */
 
-/** Blocks until the writer that held up a lock word has finished. Does so without the mutex, so that other requests can proceed. */
+/** Blocks until the writer that held up a lock word has finished. Does so without the mutex, so that other requests can
+ *  proceed. */
 static void wait_for_lock_word(struct lock_service *locks)
 {
     uint8_t bytes[ATOMIC_WORD_BYTES];
@@ -398,14 +447,16 @@ static void wait_for_lock_word(struct lock_service *locks)
     pthread_mutex_unlock(&locks->lock);
     if (!address)
         return;
-    enum segment_outcome outcome = segment_read(locks->node->segment, address - locks->node->base, sizeof bytes, bytes, true);
+    enum segment_outcome outcome =
+        segment_read(locks->node->segment, address - locks->node->base, sizeof bytes, bytes, true);
     MC_ASSERT(outcome != SEGMENT_BUSY);
 }
 
 /** Runs the lock timers. Called on a worker. */
 static void run_timers(struct task *task, const struct executor *executor)
 {
-    struct lock_service *locks = (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
+    struct lock_service *locks =
+        (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
     uint32_t ticket = restore_gate_enter(locks->node->gate, executor->writer);
     if (ticket)
         wait_for_lock_word(locks);
@@ -438,13 +489,14 @@ static uint64_t memory_id_of(const struct segment *segment)
 
 /** Returns true if the segment is one of two copies, and its bytes never came from a snapshot.
  *
- *  Servers of release 0.2 derive TakeResult.memory from the id of their own segment, which the node's other process does not know. A lock that they granted
- *  can therefore be claimed here only by its number. That is safe unless a restore has brought back an old number. */
+ *  Servers of release 0.2 derive TakeResult.memory from the id of their own segment, which the node's other process
+ *  does not know. A lock that they granted can therefore be claimed here only by its number. That is safe unless a
+ *  restore has brought back an old number. */
 static bool is_unrestored_copy(const struct segment *segment)
 {
     struct segment_restore last;
-    return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 && segment_start_file(segment) == 0 &&
-           segment_source_id(segment) != 0;
+    return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 &&
+           segment_start_file(segment) == 0 && segment_source_id(segment) != 0;
 }
 
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
@@ -467,21 +519,28 @@ struct lockmgr_counts lock_service_get_counts(struct lock_service *locks)
     return lockmgr_get_counts(locks->owners);
 }
 
-enum mcomp_status lock_service_start(struct lock_service **out, const struct node *node, enum lock_memory memory, struct err *err)
+enum mcomp_status lock_service_start(struct lock_service **out, const struct node *node, enum lock_memory memory,
+                                     struct err *err)
 {
     struct lock_service *locks = malloc(sizeof *locks);
     if (!locks)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     uint64_t now_ns = clock_mono_ns();
-    const struct lockmgr_options options = {.callbacks = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .on_acquire_result = lock_granted_cb,
-                                                     .on_watch_result = holders_ready_cb, .may_hold = may_hold_cb, .arg = locks},
-                                           .memory_id = memory_id_of(node->segment),
-                                           .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
-                                           .utc_ns = clock_utc_ns(),
-                                           .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
-                                           .replaced = memory == LOCK_MEMORY_REPLACED,
-                                           .bytes_max = BYTES_MAX,
-                                           .seed = now_ns ^ (uintptr_t)locks};
+    const struct lockmgr_options options = {.callbacks = {.swap = swap_cb,
+                                                          .read = read_cb,
+                                                          .reserve = reserve_cb,
+                                                          .on_acquire_result = lock_granted_cb,
+                                                          .on_watch_result = holders_ready_cb,
+                                                          .may_hold = may_hold_cb,
+                                                          .arg = locks},
+                                            .memory_id = memory_id_of(node->segment),
+                                            .never_restored =
+                                                memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
+                                            .utc_ns = clock_utc_ns(),
+                                            .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
+                                            .replaced = memory == LOCK_MEMORY_REPLACED,
+                                            .bytes_max = BYTES_MAX,
+                                            .seed = now_ns ^ (uintptr_t)locks};
     *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
     enum mcomp_status code = lockmgr_open(&locks->owners, &options, now_ns, err);
     if (code != MCOMP_OK) {

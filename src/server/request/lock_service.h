@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The lock service: applies the decisions of src/core/locks to the node's memory and replies to clients.
  *
- *  Lock requests run on their I/O thread, in arrival order, under one mutex that is held for a few hundred nanoseconds. A request that must
- *  wait is retained, and whichever thread frees the lock hands it back with its reply. A worker runs the timers, and retries updates of
- *  lock words that a snapshot, a transaction or another writer has blocked. */
+ *  Lock requests run on their I/O thread, in arrival order, under one mutex that is held for a few hundred nanoseconds.
+ *  A request that must wait is retained, and whichever thread frees the lock hands it back with its reply. A worker
+ *  runs the timers, and retries updates of lock words that a snapshot, a transaction or another writer has blocked. */
 #ifndef SERVER_REQUEST_LOCK_SERVICE_H
 #define SERVER_REQUEST_LOCK_SERVICE_H
 
@@ -18,9 +18,11 @@ enum lock_memory {
     LOCK_MEMORY_NEW       /* There was no previous server. */
 };
 
-MUST_CHECK enum mcomp_status lock_service_start(struct lock_service **locks, const struct node *node, enum lock_memory memory, struct err *err);
+MUST_CHECK enum mcomp_status lock_service_start(struct lock_service **locks, const struct node *node,
+                                                enum lock_memory memory, struct err *err);
 
-/** Fails the waiting requests at shutdown. Held locks stay held in memory. Call it before workers_stop(). Accepts NULL. */
+/** Fails the waiting requests at shutdown. Held locks stay held in memory. Call it before workers_stop(). Accepts
+ *  NULL. */
 void lock_service_stop(struct lock_service *locks);
 /** Frees the service after all I/O threads have exited. Accepts NULL. */
 void lock_service_free(struct lock_service *locks);
@@ -31,10 +33,12 @@ void lock_service_disconnect(struct conn *conn);
 /** Returns whether an idle connection must stay open, or be closed, for the sake of its client's locks. */
 enum lockmgr_conn_need lock_service_conn_need(const struct conn *conn);
 
-/** Ends all locks in [from, to), whose region no longer exists. Holders lose them, and waiters look the name up again. Thread-safe. */
+/** Ends all locks in [from, to), whose region no longer exists. Holders lose them, and waiters look the name up again.
+ *  Thread-safe. */
 void lock_service_revoke_range(struct lock_service *locks, uint64_t from, uint64_t to);
 
-/** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
+/** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no
+ *  longer hold. */
 void lock_service_renew_rights(struct conn *conn);
 
 /** Revokes all locks after a restore, before the new memory is served. No operation may be running. */

@@ -28,31 +28,33 @@ struct node {
     struct restore_gate *gate;
     struct txn_sessions *sessions;
     struct lock_service *locks;
-    struct lost_memory *lost;    /* borrowed */
-    struct feed *feed;           /* NULL if changes are never recorded. */
-    struct primary *primary;     /* NULL in a grid with one copy. */
+    struct lost_memory *lost;       /* borrowed */
+    struct feed *feed;              /* NULL if changes are never recorded. */
+    struct primary *primary;        /* NULL in a grid with one copy. */
     struct journal_writer *journal; /* NULL without a journal. */
-    struct oplog *oplog;         /* NULL without an operation log. */
-    /** Fails back to the home process, which must be the backup. Thread-safe. NULL in the home process and in a grid with one copy. */
+    struct oplog *oplog;            /* NULL without an operation log. */
+    /** Fails back to the home process, which must be the backup. Thread-safe. NULL in the home process and in a grid
+     *  with one copy. */
     void (*fail_back)(void *arg);
     void *fail_back_arg;
-    uint64_t base;               /* Grid address of the segment's first byte. */
-    uint64_t size;               /* Segment size in bytes. */
-    uint64_t max_message;        /* Maximum payload in bytes: the configured limit, capped at the segment size. */
-    uint64_t inline_max;         /* Largest payload in bytes that I/O threads handle themselves. */
+    uint64_t base;        /* Grid address of the segment's first byte. */
+    uint64_t size;        /* Segment size in bytes. */
+    uint64_t max_message; /* Maximum payload in bytes: the configured limit, capped at the segment size. */
+    uint64_t inline_max;  /* Largest payload in bytes that I/O threads handle themselves. */
     struct buffers *buffers;
     struct waiting *waiting;
-    struct structure_table *structures; /* NULL if structures are not tracked. */
-    struct migration_shared *migration; /* NULL if structures never migrate. */
-    struct region_service *regions;     /* NULL without TLS, and on nodes that do not hold the region directory. */
-    struct name_fetcher *names;  /* NULL without TLS. */
+    struct structure_table *structures;   /* NULL if structures are not tracked. */
+    struct migration_shared *migration;   /* NULL if structures never migrate. */
+    struct region_service *regions;       /* NULL without TLS, and on nodes that do not hold the region directory. */
+    struct name_fetcher *names;           /* NULL without TLS. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     struct job_block_cache *job_caches;   /* One per stripe; see job_queue.h. NULL if jobs are not indexed. */
-    uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
+    uint64_t unix_socket, unix_key;       /* See listeners.h. 0 without a Unix socket. */
 };
 
 /** Checks that an address range is within this node. */
-static inline enum mcomp_status node_check_range(const struct node *node, uint64_t address, uint64_t length, struct err *err)
+static inline enum mcomp_status node_check_range(const struct node *node, uint64_t address, uint64_t length,
+                                                 struct err *err)
 {
     return wire_check_range(node->config, node->number, address, length, err);
 }

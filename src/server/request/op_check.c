@@ -11,7 +11,8 @@
 static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
 {
     if (length > node->max_message)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "length %" PRIu64 " exceeds max_message, %" PRIu64 ": split the request", length,
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "length %" PRIu64 " exceeds max_message, %" PRIu64 ": split the request", length,
                        node->max_message);
     return MCOMP_OK;
 }
@@ -27,9 +28,12 @@ enum mcomp_status check_word(const struct node *node, const struct wire_request 
     return node_check_range(node, request->address, ATOMIC_WORD_BYTES, err);
 }
 
-enum mcomp_status check_restore_begin(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
+enum mcomp_status check_restore_begin(const struct node *node UNUSED, const struct wire_request *request,
+                                      struct err *err)
 {
-    return request->operand ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "restore_id 0: choose a random number, the same for all nodes");
+    return request->operand
+               ? MCOMP_OK
+               : err_set(err, MCOMP_INVALID_ARGUMENT, "restore_id 0: choose a random number, the same for all nodes");
 }
 
 enum mcomp_status check_restore_data(const struct node *node, const struct wire_request *request, struct err *err)
@@ -41,9 +45,11 @@ enum mcomp_status check_restore_data(const struct node *node, const struct wire_
     if (code != MCOMP_OK)
         return code;
     if (zeros > RESTORE_ZEROS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " zeros; the maximum is %u: split the request", zeros, RESTORE_ZEROS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " zeros; the maximum is %u: split the request", zeros,
+                       RESTORE_ZEROS_MAX);
     if ((request->address | request->length | zeros) % PAGE_BYTES)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, data and zeros of a restore must be multiples of %u", PAGE_BYTES);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, data and zeros of a restore must be multiples of %u",
+                       PAGE_BYTES);
     return node_check_range(node, request->address, request->length + zeros, err);
 }
 
@@ -70,32 +76,40 @@ enum mcomp_status check_hello(const struct node *node, const struct wire_request
     return wire_check_hello(node->config, node->number, request->full->hello, err);
 }
 
-enum mcomp_status check_nothing(const struct node *node UNUSED, const struct wire_request *request UNUSED, struct err *err UNUSED)
+enum mcomp_status check_nothing(const struct node *node UNUSED, const struct wire_request *request UNUSED,
+                                struct err *err UNUSED)
 {
     return MCOMP_OK;
 }
 
-enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wire_request *request UNUSED, struct err *err)
+enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wire_request *request UNUSED,
+                                struct err *err)
 {
     return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to %s", SERVER_NAME);
 }
 
 /* ---- rights ---- */
 
-/** Checks that a client that drops a region may write to all of it, because the next client that needs the space will clear it. */
-static enum mcomp_status check_drop(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
+/** Checks that a client that drops a region may write to all of it, because the next client that needs the space will
+ *  clear it. */
+static enum mcomp_status check_drop(const struct node *node, const struct rights *rights, const struct txn_item *item,
+                                    struct err *err)
 {
     uint64_t grid_bytes = config_grid_bytes(node->config), header = region_header_address(grid_bytes);
     struct region_entry entry = {0};
-    if (item->length != REGION_ENTRY_BYTES || item->address >= header || item->address < region_entry_address(grid_bytes, REGION_SLOTS_MAX) ||
-        (header - item->address) % REGION_ENTRY_BYTES || region_entry_decode(item->data, item->address, &entry, err) != MCOMP_OK ||
-        entry.state != REGION_DROPPED)
+    if (item->length != REGION_ENTRY_BYTES || item->address >= header ||
+        item->address < region_entry_address(grid_bytes, REGION_SLOTS_MAX) ||
+        (header - item->address) % REGION_ENTRY_BYTES ||
+        region_entry_decode(item->data, item->address, &entry, err) != MCOMP_OK || entry.state != REGION_DROPPED)
         return MCOMP_OK;
     enum mcomp_status code = rights_check(rights, true, entry.info.address, entry.info.address + entry.info.bytes, err);
-    return code == MCOMP_OK ? code : err_wrap(err, code, "region %s stays, because its bytes would be cleared", entry.info.name);
+    return code == MCOMP_OK
+               ? code
+               : err_wrap(err, code, "region %s stays, because its bytes would be cleared", entry.info.name);
 }
 
-static enum mcomp_status check_item(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
+static enum mcomp_status check_item(const struct node *node, const struct rights *rights, const struct txn_item *item,
+                                    struct err *err)
 {
     uint64_t end = item->address + item->length;
     bool read = item->kind != TXN_ITEM_WRITE, write = txn_item_changes(item); /* an add also returns the old value */
@@ -112,18 +126,22 @@ static enum mcomp_status check_admin(const struct rights *rights, const char *ac
     char who[IDENTITY_TEXT_BYTES];
     if (rights->identity.role == IDENTITY_ADMIN)
         return MCOMP_OK;
-    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator", identity_text(&rights->identity, who), action);
+    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator",
+                   identity_text(&rights->identity, who), action);
 }
 
-static enum mcomp_status check_recovery(const struct rights *rights, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_recovery(const struct rights *rights, const struct wire_request *request,
+                                        struct err *err)
 {
-    if (request->full->recover->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED || request->full->recover->back_round)
+    if (request->full->recover->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED ||
+        request->full->recover->back_round)
         return rights_check_privilege(rights, MAY_RESTORE, "decide about lost memory", err);
     return rights_check_privilege(rights, MAY_MONITOR, "see what became of lost memory", err);
 }
 
 /** Checks the rights to each step's region and to the transaction's other items. */
-static enum mcomp_status check_all_steps(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_all_steps(const struct node *node, const struct rights *rights,
+                                         const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__Items *items = wire_steps(request->full);
     enum mcomp_status code = MCOMP_OK;
@@ -146,7 +164,8 @@ static enum mcomp_status check_region(const struct rights *rights, const struct 
     return code == MCOMP_OK && writes ? rights_check(rights, true, from, to, err) : code;
 }
 
-enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err)
+enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights,
+                                  const struct wire_request *request, struct err *err)
 {
     uint64_t from = request->address, to = from + server_operations[request->op].payload(request);
     enum mcomp_status code = MCOMP_OK;
@@ -164,7 +183,8 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
         return code == MCOMP_OK ? rights_check(rights, true, from, to, err) : code;
     case RIGHT_TO_PAGES:
         to = from + request->length;
-        return rights_check(rights, false, from - from % PAGE_BYTES, (to + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, err);
+        return rights_check(rights, false, from - from % PAGE_BYTES, (to + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES,
+                            err);
     case RIGHT_TO_ITEMS:
         for (uint32_t i = 0; i < request->txn->item_count && code == MCOMP_OK; i++)
             code = check_item(node, rights, &request->txn->items[i], err);

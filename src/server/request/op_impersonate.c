@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Impersonate: turns a gateway's connection into a connection of its caller. It runs on the connection's I/O thread, which closes it after a refusal. */
+/** Impersonate: turns a gateway's connection into a connection of its caller. It runs on the connection's I/O thread,
+ *  which closes it after a refusal. */
 #include "server/request/execute.h"
 
 #include "net/daemon/oplog_line.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-/** Returns true if the connection has sent nothing but Hello, so that nothing was obtained with the node's rights or is counted against its tenant. */
+/** Returns true if the connection has sent nothing but Hello, so that nothing was obtained with the node's rights or is
+ *  counted against its tenant. */
 static bool is_unused(const struct conn *conn)
 {
     const stat_counter *count = conn->user.traffic.count;
-    uint64_t answered = stat_get(&count[TRAFFIC_READS]) + stat_get(&count[TRAFFIC_WRITES]) + stat_get(&count[TRAFFIC_OTHERS]);
+    uint64_t answered =
+        stat_get(&count[TRAFFIC_READS]) + stat_get(&count[TRAFFIC_WRITES]) + stat_get(&count[TRAFFIC_OTHERS]);
     return answered == 1 && conn->kept == 0 && !conn->watches && !conn->contact.number;
 }
 
@@ -34,7 +37,8 @@ static enum mcomp_status impersonate(struct conn *conn, const Mcomp__V1__Imperso
         return err_set(err, MCOMP_FAILED_PRECONDITION, "Impersonate must directly follow Hello");
     if (conn->stopping)
         return err_set(err, MCOMP_UNAVAILABLE, "%s", conn_stopping_text(conn));
-    enum mcomp_status status = rights_impersonate(&rights, conn->rights, request->identity, request->serial, request->expiry_s, err);
+    enum mcomp_status status =
+        rights_impersonate(&rights, conn->rights, request->identity, request->serial, request->expiry_s, err);
     if (status != MCOMP_OK)
         return status;
     switch_user(conn, rights);
@@ -46,7 +50,8 @@ static enum mcomp_status impersonate(struct conn *conn, const Mcomp__V1__Imperso
     return conn_change_tenant(conn, tenant) ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
 }
 
-enum execute_result run_impersonate(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_impersonate(const struct executor *executor, const struct wire_request *request,
+                                    struct reply *reply)
 {
     struct conn *conn = reply->caller->conn;
     Mcomp__V1__ImpersonateResult result = MCOMP__V1__IMPERSONATE_RESULT__INIT;
@@ -54,7 +59,8 @@ enum execute_result run_impersonate(const struct executor *executor, const struc
     MC_ASSERT(!executor->may_sleep);
     enum mcomp_status status = impersonate(conn, request->full->impersonate, &err);
     if (conn->rights && executor->node->oplog)
-        oplog_event(executor->node->oplog, status == MCOMP_OK ? OPLOG_LOG_IN : OPLOG_REFUSE, &conn->caller.client, status);
+        oplog_event(executor->node->oplog, status == MCOMP_OK ? OPLOG_LOG_IN : OPLOG_REFUSE, &conn->caller.client,
+                    status);
     if (status == MCOMP_OK)
         return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_IMPERSONATE, &result);
     atomic_fetch_add(&conn->io->server->refused, 1);

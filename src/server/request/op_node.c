@@ -15,17 +15,19 @@
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/changes.h"
 
-#define STATUS_COUNTS 7u /* Number of operation counters in StatusResult. */
+#define STATUS_COUNTS 7u                               /* Number of operation counters in StatusResult. */
 #define STATUS_ADDRESS_BYTES (CONFIG_HOST_BYTES + 16u) /* Maximum size of an encoded host:port field. */
 
 /** Returns true if the client's rights allow direct reads of the node's memory. */
 static bool may_read_directly(const struct node *node, const struct rights *rights)
 {
     struct err err;
-    return !tls_context_get_default() || (rights && rights_check(rights, false, 0, config_total_bytes(node->config), &err) == MCOMP_OK);
+    return !tls_context_get_default() ||
+           (rights && rights_check(rights, false, 0, config_total_bytes(node->config), &err) == MCOMP_OK);
 }
 
-/** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
+/** Records whether the client uses the grid's last page for its own data. An existing region directory takes
+ *  precedence. */
 static void record_last_page_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
 {
     uint64_t end = config_grid_bytes(node->config);
@@ -43,7 +45,8 @@ static void record_last_page_use(const struct node *node, const struct rights *r
 enum execute_result run_hello(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;
-    uint64_t original = segment_source_id(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
+    /* the ID survives a failover, and disabling copies after it: no data was lost */
+    uint64_t original = segment_source_id(node->segment);
     Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
     record_last_page_use(node, reply->caller->rights, request->full->hello->end_use);
     legacy_guard_stop_direct_reads(node);
@@ -58,7 +61,8 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
     result.segment_id = original ? original : segment_info(node->segment).id;
     result.region_epoch = segment_region_epoch(node->segment);
     result.server = (char *)SERVER_NAME;
-    if (may_read_directly(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* direct reads would bypass a log of all reads */
+    /* direct reads would bypass a log of all reads */
+    if (may_read_directly(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads))
         result.local_reads = segment_reading(node->segment);
     result.migration = migration_mode_to_wire(node->config->migration);
     result.unix_socket = node->unix_socket;
@@ -77,17 +81,23 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
 uint64_t status_reply_size(const struct wire_request *request)
 {
     const Mcomp__V1__StatusQuery *query = request->full->status;
-    uint64_t addresses = (query->added_nodes ? 4u : query->snapshot_addresses ? 2u : 0u) * GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
+    uint64_t addresses = (query->added_nodes          ? 4u
+                          : query->snapshot_addresses ? 2u
+                                                      : 0u) *
+                         GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
     uint64_t texts = JOIN_TEXT_BYTES + sizeof(struct migration_status);
-    return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
+    return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) +
+           addresses;
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
-static void init_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+static void init_status(const struct node *node, Mcomp__V1__StatusResult *result,
+                        Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     *result = (Mcomp__V1__StatusResult)MCOMP__V1__STATUS_RESULT__INIT;
     Mcomp__V1__OperationCount **const fields[STATUS_COUNTS] = {
-        &result->read, &result->write, &result->fetch_add, &result->compare_and_swap, &result->multi, &result->other, &result->transaction};
+        &result->read,  &result->write, &result->fetch_add,  &result->compare_and_swap,
+        &result->multi, &result->other, &result->transaction};
     for (size_t i = 0; i < STATUS_COUNTS; i++) {
         counts[i] = (Mcomp__V1__OperationCount)MCOMP__V1__OPERATION_COUNT__INIT;
         *fields[i] = &counts[i];
@@ -100,7 +110,8 @@ static void init_status(const struct node *node, Mcomp__V1__StatusResult *result
 }
 
 /** Removes everything about the activity of other users from the status. */
-static void redact_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+static void redact_status(const struct node *node, Mcomp__V1__StatusResult *result,
+                          Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     const Mcomp__V1__StatusResult all = *result;
     init_status(node, result, counts);
@@ -172,17 +183,20 @@ static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])
         snprintf(text, REPLY_TEXT_BYTES, "the home process is taking over from the second one");
         return;
     }
-    snprintf(text, REPLY_TEXT_BYTES, "the home process does not have all bytes yet: check that 'mcompd --node %" PRIu32 "' runs at %s", node->number,
-             node->config->node[node->number].address.text);
+    snprintf(text, REPLY_TEXT_BYTES,
+             "the home process does not have all bytes yet: check that 'mcompd --node %" PRIu32 "' runs at %s",
+             node->number, node->config->node[node->number].address.text);
 }
 
-enum execute_result run_end_copies(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_copies(const struct executor *executor, const struct wire_request *request,
+                                   struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__EndCopiesResult result = MCOMP__V1__END_COPIES_RESULT__INIT;
     char text[REPLY_TEXT_BYTES] = "";
     if (node->primary && segment_lost_s(node->segment))
-        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION, "the node has lost its memory: see 'mcomp recover' first");
+        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION,
+                          "the node has lost its memory: see 'mcomp recover' first");
     if (!node->primary) {
         result.done = true;
     } else if (node->fail_back) {

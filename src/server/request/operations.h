@@ -19,12 +19,14 @@ typedef enum mcomp_status operation_check(const struct node *node, const struct 
 typedef uint64_t operation_size(const struct wire_request *request);
 
 /** Executes a validated request and writes its reply. */
-typedef enum execute_result operation_run(const struct executor *executor, const struct wire_request *request, struct reply *reply);
+typedef enum execute_result operation_run(const struct executor *executor, const struct wire_request *request,
+                                          struct reply *reply);
 
 /** Flags that describe an operation. */
 enum operation_flag {
-    OP_GUARDED = 1 << 0,         /* Uses the segment's data or sessions, so it is rejected during a restore. */
-    OP_RESTORES = 1 << 1,        /* A step of a restore. Its operand is the restore ID, and its connection claims the restore. */
+    OP_GUARDED = 1 << 0, /* Uses the segment's data or sessions, so it is rejected during a restore. */
+    /* A step of a restore. Its operand is the restore ID, and its connection claims the restore. */
+    OP_RESTORES = 1 << 1,
     OP_CHANGES = 1 << 2,         /* May change data, or which data is served. */
     OP_IDEMPOTENT = 1 << 3,      /* Idempotent, whatever its arguments. */
     OP_LOGGED = 1 << 4,          /* Written to the operation log. With oplog.reads = false, only if it changes data. */
@@ -32,10 +34,13 @@ enum operation_flag {
     OP_DURING_SHUTDOWN = 1 << 6, /* Allowed during shutdown. */
     OP_TRY_INLINE = 1 << 7,      /* Tried on the I/O thread even if its payload exceeds inline_max. */
     OP_SLOW = 1 << 8,            /* May be slow, so it runs only on workers. */
-    OP_DEFERRED_REPLY = 1 << 9,  /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_RETAINED). */
-    OP_CLIENT = 1 << 10,         /* Sent by the session's own client. Other session requests may come from another node. */
-    OP_RECORDED = 1 << 11,       /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
-    OP_VIA_GATEWAY = 1 << 12     /* Allowed after Impersonate. Never set it for administration: a node's key must not become an administrator's. */
+    /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_RETAINED). */
+    OP_DEFERRED_REPLY = 1 << 9,
+    OP_CLIENT = 1 << 10, /* Sent by the session's own client. Other session requests may come from another node. */
+    /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
+    OP_RECORDED = 1 << 11,
+    /* Allowed after Impersonate. Never set it for administration: a node's key must not become an administrator's. */
+    OP_VIA_GATEWAY = 1 << 12
 };
 
 /** The right that an operation requires, if rights are enforced (net/daemon/rights.h). */
@@ -44,14 +49,15 @@ enum operation_right {
     RIGHT_TO_READ,        /* Read access to the request's range. */
     RIGHT_TO_WRITE,       /* Write access to the request's range. */
     RIGHT_TO_READ_WRITE,  /* Read and write access to the request's range. */
-    RIGHT_TO_PAGES,       /* Read access to all pages that the range touches, since the reply reveals how often they change. */
-    RIGHT_TO_ITEMS,       /* Read or write access to each item, as its kind requires. */
-    RIGHT_TO_REGION,      /* Read access to the structure's region, and write access if the request may change it. */
-    RIGHT_TO_NAME,        /* Write access to the region directory. */
+    /* Read access to all pages that the range touches, since the reply reveals how often they change. */
+    RIGHT_TO_PAGES,
+    RIGHT_TO_ITEMS,  /* Read or write access to each item, as its kind requires. */
+    RIGHT_TO_REGION, /* Read access to the structure's region, and write access if the request may change it. */
+    RIGHT_TO_NAME,   /* Write access to the region directory. */
     RIGHT_TO_MONITOR,
     RIGHT_TO_RESTORE,
-    RIGHT_TO_RECOVER,     /* The restore right if the request makes a choice, otherwise the monitor right. */
-    RIGHT_TO_MANAGE       /* Administrators only. */
+    RIGHT_TO_RECOVER, /* The restore right if the request makes a choice, otherwise the monitor right. */
+    RIGHT_TO_MANAGE   /* Administrators only. */
 };
 
 struct operation {
@@ -90,20 +96,23 @@ operation_run run_new_region_epoch, run_restore_begin, run_restore_data, run_res
 operation_size items_payload_size, items_reply_size, multi_reply_size, list_reply_size;
 operation_run run_multi, run_open_session, run_close_session, run_items, run_outcome, run_list;
 void prefetch_items(const struct node *node, const struct wire_txn *txn);
-/** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies with that instead. */
-enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
-                                       const char *text);
+/** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies
+ *  with that instead. */
+enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request,
+                                       struct reply *reply, enum mcomp_status status, const char *text);
 /** Replies that the node does not know the transaction's session. */
 enum execute_result reply_no_session(const struct node *node, const struct wire_request *request, struct reply *reply);
-/** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if it is too large.
+/** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if
+ *  it is too large.
  *  Defined in op_check_txn.c. */
-MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy, struct err *err);
+MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy,
+                                             struct err *err);
 /** Validates the transaction ID and node list of a Prepare. Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_participants(const struct node *node, const struct wire_txn *txn, struct err *err);
 /** Checks that the fields of a transaction ID are in range. */
 MUST_CHECK enum mcomp_status check_txn_id(const Mcomp__V1__TransactionId *id, struct err *err);
-/** Returns false if the transaction has already run, so that its reply is on record. Returns true if that cannot be determined now, since
- *  executing it is always safe. */
+/** Returns false if the transaction has already run, so that its reply is on record. Returns true if that cannot be
+ *  determined now, since executing it is always safe. */
 bool txn_is_new(const struct node *node, const struct lane_id *id);
 #define WAIT_MS_MAX 60000u /* Limit for Execute.wait_ms. */
 

@@ -17,14 +17,17 @@ static uint32_t foreign_node_of(const struct node *node, const struct wire_reque
 {
     const struct wire_txn *txn = request->txn;
     if (!txn || txn->has_steps) /* all items of a transaction with steps belong to the node of its first step */
-        return foreign_node(node, request->address, request->length + (server_operations[request->op].flags & OP_RESTORES ? request->desired : 0));
+        return foreign_node(node, request->address,
+                            request->length +
+                                (server_operations[request->op].flags & OP_RESTORES ? request->desired : 0));
     uint32_t found = UINT32_MAX;
     for (uint32_t i = 0; i < txn->item_count && found == UINT32_MAX; i++)
         found = foreign_node(node, txn->items[i].address, txn->items[i].length);
     return found;
 }
 
-uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request, enum mcomp_status status, const char *text)
+uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request,
+                         enum mcomp_status status, const char *text)
 {
     Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
     Mcomp__V1__WrongNode wrong_node = MCOMP__V1__WRONG_NODE__INIT;
@@ -47,7 +50,8 @@ uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wir
     return wire_put_message_within(out, REPLY_SMALL_BYTES, &response.base);
 }
 
-enum execute_result reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
+enum execute_result reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply,
+                               enum mcomp_status status, const char *text)
 {
     reply->status = status;
     return reply_end(reply, reply_put_error(node, reply->at, request, status, text));
@@ -58,13 +62,16 @@ enum execute_result reply_fail_memory(const struct node *node, const struct wire
     return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
 }
 
-enum execute_result reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+enum execute_result reply_put(const struct wire_request *request, struct reply *reply,
+                              Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
-    return reply_end(reply, wire_put_message_within(reply->at, server_operations[request->op].reply(request), &response.base));
+    return reply_end(reply,
+                     wire_put_message_within(reply->at, server_operations[request->op].reply(request), &response.base));
 }
 
-enum execute_result reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+enum execute_result reply_put_long(const struct wire_request *request, struct reply *reply,
+                                   Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
     return reply_end(reply, wire_put_message_within(reply->at, (size_t)(reply->limit - reply->at), &response.base));

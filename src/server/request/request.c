@@ -37,7 +37,8 @@ static bool may_write(const struct rights *rights, const struct wire_request *me
 /** Sets kept->refusal if the client has lost rights or the deadline has passed. */
 static void check_deadline_and_rights(struct retained_request *retained)
 {
-    if (retained->refusal == MCOMP_OK && atomic_load_explicit(&retained->conn->revocations, memory_order_relaxed) != retained->revocations) {
+    if (retained->refusal == MCOMP_OK &&
+        atomic_load_explicit(&retained->conn->revocations, memory_order_relaxed) != retained->revocations) {
         retained->refusal = MCOMP_UNAVAILABLE;
         retained->refusal_text = "the client's rights changed before the request was started";
     } else if (retained->refusal == MCOMP_OK && retained->deadline_ns && clock_mono_ns() >= retained->deadline_ns) {
@@ -54,21 +55,28 @@ static void run_request(struct task *task, const struct executor *worker)
     own.received_ns = retained->received_ns;
     const struct executor *executor = &own;
     struct wire_request message;
-    struct reply reply = {.caller = &retained->caller, .grow = grow_reply, .retained = retained, .wait = retained->waiter.wait, .position = UINT64_MAX};
+    struct reply reply = {.caller = &retained->caller,
+                          .grow = grow_reply,
+                          .retained = retained,
+                          .wait = retained->waiter.wait,
+                          .position = UINT64_MAX};
     enum execute_result executed = EXECUTED_DONE;
     retained->reply = reply.at = malloc(retained->reply_capacity);
     if (retained->reply) {
         reply.limit = reply.at + retained->reply_capacity;
         check_deadline_and_rights(retained);
         /* The request was decoded successfully before, so a failure here means out of memory. */
-        if (!wire_request_decode(&message, retained->request.body, (size_t)(retained->request.end - retained->request.body), executor->arena))
+        if (!wire_request_decode(&message, retained->request.body,
+                                 (size_t)(retained->request.end - retained->request.body), executor->arena))
             executed = execute_rejection(executor, &message, &reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         else if (retained->refusal == MCOMP_OK)
             executed = execute(executor, &message, &reply);
         else
             executed = execute_rejection(executor, &message, &reply, retained->refusal, retained->refusal_text);
-        if (executed == EXECUTED_WORKER) /* No operation should return this here, but if one does, the client must still get a reply. */
-            executed = execute_rejection(executor, &message, &reply, MCOMP_UNAVAILABLE, "nothing was done, because the memory was busy; try again");
+        /* No operation should return this here, but if one does, the client must still get a reply. */
+        if (executed == EXECUTED_WORKER)
+            executed = execute_rejection(executor, &message, &reply, MCOMP_UNAVAILABLE,
+                                         "nothing was done, because the memory was busy; try again");
         arena_reset(executor->arena);
     }
     retained->must_wait = executed == EXECUTED_WAIT;
@@ -97,25 +105,28 @@ static void adjust_in_flight(struct retained_request *retained, uint32_t change)
     retained->caller.tenant->usage[retained->conn->io->index].in_flight += change;
 }
 
-struct retained_request *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight)
+struct retained_request *request_retain(struct conn *conn, const struct request *request, uint8_t **frame,
+                                        bool in_flight)
 {
     const struct wire_request *message = &request->message;
-    uint64_t bytes = (uint64_t)(request->end - request->body), reply_bytes = server_operations[message->op].reply(message);
+    uint64_t bytes = (uint64_t)(request->end - request->body),
+             reply_bytes = server_operations[message->op].reply(message);
     struct retained_request *retained = malloc(sizeof *retained + (frame ? 0 : bytes));
     if (!retained)
         return NULL;
-    *retained = (struct retained_request){.task = {.run = run_request, .fifo = &conn->caller.tenant->worker_fifo},
-                          .request = *request,
-                          .conn = conn,
-                          .caller = conn->caller,
-                          .received_ns = conn->received_ns,
-                          .deadline_ns = message->timeout_ms ? clock_mono_ns() + message->timeout_ms * UINT64_C(1000000) : 0,
-                          .bytes = sizeof *retained + bytes + reply_bytes,
-                          .reply_capacity = reply_bytes < REPLY_SMALL_BYTES ? REPLY_SMALL_BYTES : reply_bytes,
-                          .revocations = atomic_load_explicit(&conn->revocations, memory_order_relaxed),
-                          .in_flight = in_flight,
-                          .waiter.share = &conn->caller.tenant->waiting,
-                          .position = UINT64_MAX};
+    *retained = (struct retained_request){
+        .task = {.run = run_request, .fifo = &conn->caller.tenant->worker_fifo},
+        .request = *request,
+        .conn = conn,
+        .caller = conn->caller,
+        .received_ns = conn->received_ns,
+        .deadline_ns = message->timeout_ms ? clock_mono_ns() + message->timeout_ms * UINT64_C(1000000) : 0,
+        .bytes = sizeof *retained + bytes + reply_bytes,
+        .reply_capacity = reply_bytes < REPLY_SMALL_BYTES ? REPLY_SMALL_BYTES : reply_bytes,
+        .revocations = atomic_load_explicit(&conn->revocations, memory_order_relaxed),
+        .in_flight = in_flight,
+        .waiter.share = &conn->caller.tenant->waiting,
+        .position = UINT64_MAX};
     if (frame) {
         retained->frame = *frame;
         *frame = NULL;

@@ -14,8 +14,8 @@
 #define SCAN_INTERVAL_MIN_NS UINT64_C(100000)    /* Minimum interval between scans of the watched pages. */
 #define SCAN_PAUSE_FACTOR 4u                     /* After a slow scan, pause this many times as long as it took. */
 #define SCAN_INTERVAL_MAX_NS UINT64_C(100000000) /* Interval between scans if no change is signalled. */
-enum { IS_REQUEST, IS_ALARM, IS_FIFO };  /* Values of timer.kind. */
-#define SCAN_BATCH 1024u                  /* Requests scanned before the lock is briefly released. */
+enum { IS_REQUEST, IS_ALARM, IS_FIFO };          /* Values of timer.kind. */
+#define SCAN_BATCH 1024u                         /* Requests scanned before the lock is briefly released. */
 
 /** The fields of a waiter that scans need, packed for cache locality. */
 struct waiter_entry {
@@ -27,27 +27,27 @@ struct waiter_entry {
 /** FIFO of the requests that wait for one job queue. */
 struct job_fifo {
     struct job_fifo *next;
-    uint64_t location, page_writes;        /* See the fields of the same names in struct wait_condition. */
+    uint64_t location, page_writes; /* See the fields of the same names in struct wait_condition. */
     struct retained_request *first, *last;
     const struct retained_request *woken; /* The request that was woken and is still running, or NULL. */
-    struct timer timer;          /* Fires when the next job is due. */
+    struct timer timer;                   /* Fires when the next job is due. */
 };
 
 struct wait_list {
     struct segment *segment; /* borrowed */
     struct workers *workers; /* borrowed */
     pthread_t thread;
-    _Atomic bool scan_requested;       /* waiting_request_scan() was called since the last scan. */
-    pthread_mutex_t lock;       /* Guards the fields below. */
+    _Atomic bool scan_requested; /* waiting_request_scan() was called since the last scan. */
+    pthread_mutex_t lock;        /* Guards the fields below. */
     pthread_cond_t changed;
     struct waiter_entry *entry; /* owned; all waiters, unordered */
     uint32_t count, capacity;
-    struct retained_request **bucket;    /* owned; LINE waiters, hashed by line */
-    struct job_fifo *fifos;       /* owned */
-    uint64_t seed;           /* Hash seed, so that clients cannot force collisions. */
+    struct retained_request **bucket; /* owned; LINE waiters, hashed by line */
+    struct job_fifo *fifos;           /* owned */
+    uint64_t seed;                    /* Hash seed, so that clients cannot force collisions. */
     struct timers timers;
     uint64_t bytes, bytes_max; /* Total over all tenants, and its limit. */
-    uint64_t wake_ns;        /* When the thread next wakes. */
+    uint64_t wake_ns;          /* When the thread next wakes. */
     bool rejecting, stopping;
 };
 
@@ -194,8 +194,8 @@ static void add_waiter(struct waiting *waiting, struct retained_request *retaine
     struct waiter *waiter = &retained->waiter;
     const struct wait_condition *wait = &waiter->wait;
     waiter->index = list->count++;
-    list->entry[waiter->index] = (struct waiter_entry){wait->location, wait->page_writes, wait->kind == WAIT_PAGE ? wait->region_epoch : 0, retained,
-                                                       wait->kind};
+    list->entry[waiter->index] = (struct waiter_entry){
+        wait->location, wait->page_writes, wait->kind == WAIT_PAGE ? wait->region_epoch : 0, retained, wait->kind};
     if (wait->kind != WAIT_THAW)
         share_add(list, retained);
     if (wait->kind == WAIT_LINE) {
@@ -212,7 +212,8 @@ static void add_waiter(struct waiting *waiting, struct retained_request *retaine
     uint64_t until_ns = retained->deadline_ns;
     if (wait_kind_polls_pages(wait->kind) && wait->until_ns && (!until_ns || wait->until_ns < until_ns))
         until_ns = wait->until_ns;
-    if ((wait->kind == WAIT_MIGRATION || (wait->kind == WAIT_PAGE && wait->due_ns)) && (!until_ns || wait->due_ns < until_ns))
+    if ((wait->kind == WAIT_MIGRATION || (wait->kind == WAIT_PAGE && wait->due_ns)) &&
+        (!until_ns || wait->due_ns < until_ns))
         until_ns = wait->due_ns;
     if (until_ns && wait->kind != WAIT_LOCK)
         timers_set(&list->timers, &waiter->timer, until_ns);
@@ -261,26 +262,32 @@ static void wake_first(struct waiting *waiting, struct job_fifo *fifo)
 
 static bool exceeds_share(const struct wait_list *list, const struct waiting_share *share)
 {
-    return share->oldest != share->newest && share->bytes + list->bytes > list->bytes_max; /* a single request may always wait */
+    /* a single request may always wait */
+    return share->oldest != share->newest && share->bytes + list->bytes > list->bytes_max;
 }
 
-static void reject_waiter(struct waiting *waiting, struct retained_request *retained, enum mcomp_status status, const char *text)
+static void reject_waiter(struct waiting *waiting, struct retained_request *retained, enum mcomp_status status,
+                          const char *text)
 {
     retained->refusal = status;
     retained->refusal_text = text;
     wake_waiter(waiting, retained);
 }
 
-/** Evicts a tenant's oldest waiters until it is within its share. Lock waiters stay, so that they keep their place in the queue. */
+/** Evicts a tenant's oldest waiters until it is within its share. Lock waiters stay, so that they keep their place in
+ *  the queue. */
 static void trim_share(struct waiting *waiting, struct waiting_share *share)
 {
     struct wait_list *list = waiting->list;
-    for (struct retained_request *retained = share->oldest, *newer; retained && exceeds_share(list, share); retained = newer) {
+    for (struct retained_request *retained = share->oldest, *newer; retained && exceeds_share(list, share);
+         retained = newer) {
         newer = retained->waiter.newer;
         if (retained->waiter.wait.kind == WAIT_LINE) {
-            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
+            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED,
+                          "too many requests are waiting for undecided transactions; try again later");
         } else if (retained->waiter.wait.kind == WAIT_MIGRATION) {
-            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for a migration; try again later");
+            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED,
+                          "too many requests are waiting for a migration; try again later");
         } else if (wait_kind_polls_pages(retained->waiter.wait.kind)) {
             retained->waiter.wait.until_ns = 1; /* as if it had timed out */
             wake_waiter(waiting, retained);
@@ -296,11 +303,12 @@ static bool has_stale_region(const struct wait_list *list, const struct waiter_e
     return __builtin_expect(entry->region_epoch != 0, 0) && entry->region_epoch != segment_region_epoch(list->segment);
 }
 
-/** Returns true if the request waits for a page that has not changed. This common case avoids touching the request. Other kinds of waiters have no
- *  valid offset in `location`. */
+/** Returns true if the request waits for a page that has not changed. This common case avoids touching the request.
+ *  Other kinds of waiters have no valid offset in `location`. */
 static bool awaits_unchanged_page(const struct wait_list *list, const struct waiter_entry *entry)
 {
-    return entry->kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes && !has_stale_region(list, entry);
+    return entry->kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes &&
+           !has_stale_region(list, entry);
 }
 
 /** Returns true if the condition that the request waits for is met. */
@@ -318,7 +326,8 @@ static bool is_ready(const struct waiting *waiting, struct waiter_entry *entry)
         return wait->page_writes != waiting_migration_notifications(waiting);
     if (has_stale_region(list, entry))
         return true;
-    writes = segment_page_writes(list->segment, wait->location); /* read the write counter before the bytes, so that no change is missed */
+    /* read the write counter before the bytes, so that no change is missed */
+    writes = segment_page_writes(list->segment, wait->location);
     if (!wait->bytes || writes == entry->page_writes)
         return writes != entry->page_writes;
     if (segment_read(list->segment, wait->location, wait->bytes, found, false) != SEGMENT_DONE)
@@ -327,8 +336,8 @@ static bool is_ready(const struct waiting *waiting, struct waiter_entry *entry)
     return memcmp(found, wait->expected, wait->bytes) == 0;
 }
 
-/** Checks all waiters of one kind. The lock is released periodically. That is safe: new waiters check for themselves, and a removed entry
- *  is replaced by one that was already checked. */
+/** Checks all waiters of one kind. The lock is released periodically. That is safe: new waiters check for themselves,
+ *  and a removed entry is replaced by one that was already checked. */
 static void scan_waiters(struct waiting *waiting, enum wait_kind kind)
 {
     struct wait_list *list = waiting->list;
@@ -439,7 +448,8 @@ void waiting_add(struct waiting *waiting, struct retained_request *retained)
         return;
     }
     add_waiter(waiting, retained);
-    atomic_thread_fence(memory_order_seq_cst); /* the thread that makes the change checks for waiters, so one of us sees the other */
+    /* the thread that makes the change checks for waiters, so one of us sees the other */
+    atomic_thread_fence(memory_order_seq_cst);
     if (is_job && !list->rejecting)
         scan_fifos(waiting);
     else if (!is_job && is_ready(waiting, &list->entry[retained->waiter.index]))
@@ -514,8 +524,10 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
     pthread_mutex_unlock(&list->lock);
 }
 
-/** Refuses the connection's requests that were checked before its `revocations`-th loss of rights, or all of them if that is 0. */
-static void reject_page_waiters(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
+/** Refuses the connection's requests that were checked before its `revocations`-th loss of rights, or all of them if
+ *  that is 0. */
+static void reject_page_waiters(struct waiting *waiting, const struct conn *conn, struct waiting_share *share,
+                                uint32_t revocations)
 {
     struct wait_list *list = waiting->list;
     if (atomic_load(&waiting->watching) == 0)
@@ -523,8 +535,10 @@ static void reject_page_waiters(struct waiting *waiting, const struct conn *conn
     pthread_mutex_lock(&list->lock);
     for (struct retained_request *retained = share->oldest, *newer; retained; retained = newer) {
         newer = retained->waiter.newer;
-        if (retained->conn == conn && wait_kind_polls_pages(retained->waiter.wait.kind) && (!revocations || retained->revocations < revocations))
-            reject_waiter(waiting, retained, MCOMP_UNAVAILABLE, revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
+        if (retained->conn == conn && wait_kind_polls_pages(retained->waiter.wait.kind) &&
+            (!revocations || retained->revocations < revocations))
+            reject_waiter(waiting, retained, MCOMP_UNAVAILABLE,
+                          revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
     }
     pthread_mutex_unlock(&list->lock);
 }
@@ -550,7 +564,8 @@ static void fire_timer(struct waiting *waiting, struct timer *timer)
         return;
     }
     if (timer->kind == IS_REQUEST) {
-        wake_waiter(waiting, (struct retained_request *)(void *)((char *)timer - offsetof(struct retained_request, waiter.timer)));
+        wake_waiter(waiting, (struct retained_request *)(void *)((char *)timer -
+                                                                 offsetof(struct retained_request, waiter.timer)));
         return;
     }
     struct alarm *alarm = (struct alarm *)(void *)((char *)timer - offsetof(struct alarm, timer));
@@ -587,7 +602,9 @@ static void *waiting_main(void *arg)
             scan_fifos(waiting);
             scan_waiters(waiting, WAIT_PAGE);
             scanned_ns = clock_mono_ns();
-            pace_ns = SCAN_PAUSE_FACTOR * (scanned_ns - now_ns) > SCAN_INTERVAL_MIN_NS ? SCAN_PAUSE_FACTOR * (scanned_ns - now_ns) : SCAN_INTERVAL_MIN_NS;
+            pace_ns = SCAN_PAUSE_FACTOR * (scanned_ns - now_ns) > SCAN_INTERVAL_MIN_NS
+                          ? SCAN_PAUSE_FACTOR * (scanned_ns - now_ns)
+                          : SCAN_INTERVAL_MIN_NS;
         } else {
             sleep_until(list, due_ns < scan_ns ? due_ns : scan_ns);
         }
@@ -606,7 +623,8 @@ static void free_list(struct wait_list *list)
     free(list);
 }
 
-enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment, struct workers *workers, uint64_t bytes_max, struct err *err)
+enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment, struct workers *workers,
+                                uint64_t bytes_max, struct err *err)
 {
     struct wait_list *list = calloc(1, sizeof *list);
     if (list) {
@@ -640,7 +658,8 @@ void waiting_refuse_all(struct waiting *waiting)
     pthread_mutex_lock(&list->lock);
     list->rejecting = true;
     for (uint32_t i = list->count; i > 0; i--)
-        if (list->entry[i - 1].kind == WAIT_LINE || list->entry[i - 1].kind == WAIT_MIGRATION || wait_kind_polls_pages(list->entry[i - 1].kind))
+        if (list->entry[i - 1].kind == WAIT_LINE || list->entry[i - 1].kind == WAIT_MIGRATION ||
+            wait_kind_polls_pages(list->entry[i - 1].kind))
             reject_waiter(waiting, list->entry[i - 1].retained, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
     pthread_mutex_unlock(&list->lock);
 }

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The wait list, for requests that cannot run until something changes. They are then passed to the workers, and execute() tries again.
+/** The wait list, for requests that cannot run until something changes. They are then passed to the workers, and
+ *  execute() tries again.
  *
- *  This module is independent of the operations: one that must wait returns EXECUTED_WAIT and describes the condition in reply->wait. No
- *  thread blocks on a waiting request, and requests that wait for different things never delay each other. While the list is empty, it
- *  costs one counter check per batch and per transaction decision.
+ *  This module is independent of the operations: one that must wait returns EXECUTED_WAIT and describes the condition
+ *  in reply->wait. No thread blocks on a waiting request, and requests that wait for different things never delay each
+ *  other. While the list is empty, it costs one counter check per batch and per transaction decision.
  *
- *  Each tenant may use as much of the list's memory as is still free. A single tenant thus gets half, and there is always space for the
- *  next. */
+ *  Each tenant may use as much of the list's memory as is still free. A single tenant thus gets half, and there is
+ *  always space for the next. */
 #ifndef SERVER_REQUEST_WAITING_H
 #define SERVER_REQUEST_WAITING_H
 
@@ -23,34 +24,42 @@ struct retained_request;
 struct layout_lock;
 struct segment;
 
-
 #define NODE_STOPPING_TEXT "the node is stopping"
 
-#define WAIT_MIGRATION_NS UINT64_C(1000000000) /* A request that waits for space repeats its demand after this long. */
+#define WAIT_MIGRATION_NS                                                                      \
+    UINT64_C(1000000000) /* A request that waits for space repeats its demand after this long. \
+                          */
 
 enum wait_kind {
-    WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it counts as in flight. */
-    WAIT_LINE, /* A prepared transaction has locked a line (64 bytes) that the request needs. */
-    WAIT_PAGE, /* The request waits for the contents of a page to change. */
-    WAIT_LOCK, /* A lock is held. The lock service orders these requests and answers them. */
-    WAIT_JOB,  /* A job queue has no available job. Waiters for the same queue are served in order. */
+    WAIT_THAW,      /* A snapshot has frozen the segment. This wait is short, so it counts as in flight. */
+    WAIT_LINE,      /* A prepared transaction has locked a line (64 bytes) that the request needs. */
+    WAIT_PAGE,      /* The request waits for the contents of a page to change. */
+    WAIT_LOCK,      /* A lock is held. The lock service orders these requests and answers them. */
+    WAIT_JOB,       /* A job queue has no available job. Waiters for the same queue are served in order. */
     WAIT_MIGRATION, /* A structure is sealed, or waits for more space. */
-    WAIT_NAMES, /* The request waits for a fetch of the name table. Its I/O thread keeps it, and it counts as in flight. */
+    /* The request waits for a fetch of the name table. Its I/O thread keeps it, and it counts as in flight. */
+    WAIT_NAMES,
     WAIT_KINDS
 };
 
 struct wait_condition {
     enum wait_kind kind;
-    bool writes;          /* LINE: the request writes, so shared locks block it too. */
-    uint8_t bytes;        /* PAGE: if nonzero, wake only when this many bytes at `location`, all in one page, equal `expected`. */
+    bool writes; /* LINE: the request writes, so shared locks block it too. */
+    /* PAGE: if nonzero, wake only when this many bytes at `location`, all in one page, equal `expected`. */
+    uint8_t bytes;
     uint8_t expected[8];
-    uint64_t location;    /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
-    uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. MIGRATION: see waiting_migration_notifications(). */
-    uint64_t until_ns;    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
+    /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
+    uint64_t location;
+    /* PAGE, JOB: segment_page_writes() from before the bytes were read. MIGRATION: see
+     * waiting_migration_notifications(). */
+    uint64_t page_writes;
+    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
+    uint64_t until_ns;
     uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
-    uint64_t fetch;     /* NAMES: the number of the fetch. */
-    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION, PAGE: when to try again in any case; 0 for
-                           a PAGE that has no such time. */
+    uint64_t fetch;        /* NAMES: the number of the fetch. */
+    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION, PAGE: when to try again in any
+     * case; 0 for a PAGE that has no such time. */
+    uint64_t due_ns;
 };
 
 struct job_fifo;
@@ -70,11 +79,11 @@ struct waiting_share {
 struct waiter {
     struct wait_condition wait;
     struct waiting_share *share;
-    struct retained_request *older, *newer;            /* Links in the tenant's list. */
+    struct retained_request *older, *newer;              /* Links in the tenant's list. */
     struct retained_request *bucket_next, **bucket_link; /* LINE: links in the hash bucket. */
-    struct retained_request *fifo_prev, *fifo_next;          /* JOB: links in the FIFO. */
-    struct job_fifo *fifo;                       /* JOB: the FIFO that it waits in or was woken from. */
-    uint32_t index;                        /* Index in the array of all waiters. */
+    struct retained_request *fifo_prev, *fifo_next;      /* JOB: links in the FIFO. */
+    struct job_fifo *fifo;                               /* JOB: the FIFO that it waits in or was woken from. */
+    uint32_t index;                                      /* Index in the array of all waiters. */
     struct timer timer;
 };
 
@@ -94,40 +103,45 @@ struct waiting {
 };
 
 /** Starts the thread that handles deadlines and polls pages. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment, struct workers *workers, uint64_t bytes_max, struct err *err);
+MUST_CHECK enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment, struct workers *workers,
+                                           uint64_t bytes_max, struct err *err);
 
 /** Rejects all current and future waiters, for shutdown. */
 void waiting_refuse_all(struct waiting *waiting);
 /** Stops the thread and frees the list, which must be empty and stay so. Safe on a zeroed struct. */
 void waiting_stop(struct waiting *waiting);
 
-/** Takes ownership of a request whose waiter.wait and waiter.share are set. Rechecks the condition after inserting it, so that no wakeup is lost. */
+/** Takes ownership of a request whose waiter.wait and waiter.share are set. Rechecks the condition after inserting it,
+ *  so that no wakeup is lost. */
 void waiting_add(struct waiting *waiting, struct retained_request *retained);
 
-/** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_remove_lock_waiter(). Returns false if the tenant's share is full. */
+/** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_remove_lock_waiter(). Returns false if the
+ *  tenant's share is full. */
 bool waiting_add_lock_waiter(struct waiting *waiting, struct retained_request *retained);
 void waiting_remove_lock_waiter(struct waiting *waiting, struct retained_request *retained);
 
-/* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job queue changes or the
- * next job is due. No other request in that FIFO is woken until it completes or waits again. */
+/* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job
+ * queue changes or the next job is due. No other request in that FIFO is woken until it completes or waits again. */
 
 /** Returns true if requests are waiting for this job queue. A new request must then join them, with due_ns set to 1. */
 bool waiting_has_job_waiters(struct waiting *waiting, uint64_t location);
 
-/** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it; the next waiter is
- *  woken when that changes. */
+/** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it;
+ *  the next waiter is woken when that changes. */
 void waiting_job_done(struct waiting *waiting, struct retained_request *retained);
 
-/** Sets or moves the alarm; UINT64_MAX cancels it. Has no effect while it has fired and its task has not run. Only one alarm is supported,
- *  used by one thread at a time. */
+/** Sets or moves the alarm; UINT64_MAX cancels it. Has no effect while it has fired and its task has not run. Only one
+ *  alarm is supported, used by one thread at a time. */
 void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at_ns);
 
-/** Rejects a closing connection's PAGE and JOB waiters. Requests that wait for a line or a thaw are still executed as soon as possible. */
+/** Rejects a closing connection's PAGE and JOB waiters. Requests that wait for a line or a thaw are still executed as
+ *  soon as possible. */
 void waiting_disconnect(struct waiting *waiting, const struct conn *conn, struct waiting_share *share);
 
-/** Like waiting_disconnect(), but refuses only the requests that were checked before the client last lost rights. The client repeats them.
- *  `revocations` is the connection's current count. */
-void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations);
+/** Like waiting_disconnect(), but refuses only the requests that were checked before the client last lost rights. The
+ *  client repeats them. `revocations` is the connection's current count. */
+void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct waiting_share *share,
+                    uint32_t revocations);
 
 /* The following functions are thread-safe. */
 
@@ -139,13 +153,14 @@ void waiting_notify_unlock(void *waiting, const struct layout_lock *locks, uint3
 void waiting_notify_unlock_all(struct waiting *waiting);
 /** Wakes the requests that wait for a migration. */
 void waiting_notify_migration(struct waiting *waiting);
-/** Counts the calls of waiting_notify_migration(). Read it before the attempt that may have to wait, so that no wakeup is lost. Accepts NULL. */
+/** Counts the calls of waiting_notify_migration(). Read it before the attempt that may have to wait, so that no wakeup
+ *  is lost. Accepts NULL. */
 static inline uint64_t waiting_migration_notifications(const struct waiting *waiting)
 {
     return waiting ? atomic_load_explicit(&waiting->migration_notifications, memory_order_acquire) : 0;
 }
-/** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms, since not all writers
- *  call this. */
+/** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms,
+ *  since not all writers call this. */
 void waiting_request_scan(struct waiting *waiting);
 
 /** Signals that data may have changed. Call it once per batch, and once per request on a worker. */

@@ -23,7 +23,7 @@ struct watch {
     uint64_t region_epoch;   /* Region epoch from the request. */
     uint64_t checked_epoch;  /* Region epoch in which the client's rights by name were last checked. */
     uint32_t pages;          /* Number of pages that the range touches. */
-    bool evicted;          /* Its pages are no longer counted, and the next poll answers it. */
+    bool evicted;            /* Its pages are no longer counted, and the next poll answers it. */
     uint64_t seen[];         /* Version of each page that the client has seen. */
 };
 
@@ -42,19 +42,27 @@ enum mcomp_status check_watch(const struct node *node, const struct wire_request
         return code;
     uint64_t pages = pages_of(watch->address, watch->length);
     if (pages > WATCH_PAGES_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the range touches %" PRIu64 " pages, of which one request can watch %u: split it", pages, WATCH_PAGES_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the range touches %" PRIu64 " pages, of which one request can watch %u: split it", pages,
+                       WATCH_PAGES_MAX);
     if (watch->n_seen > pages)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "seen has the versions of %zu pages, but the range touches %" PRIu64, watch->n_seen, pages);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "seen has the versions of %zu pages, but the range touches %" PRIu64, watch->n_seen, pages);
     if (watch->wait_ms > WATCH_WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", watch->wait_ms, WATCH_WAIT_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
+                       watch->wait_ms, WATCH_WAIT_MS_MAX);
     return MCOMP_OK;
 }
 
 /* ---- replies ---- */
 
-static void put_reply(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count, uint64_t bytes)
+static void put_reply(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count,
+                      uint64_t bytes)
 {
-    struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id, .address = conn->io->server->node.base + watch->offset, .length = watch->length};
+    struct wire_request request = {.op = WIRE_OP_WATCH,
+                                   .id = watch->id,
+                                   .address = conn->io->server->node.base + watch->offset,
+                                   .length = watch->length};
     Mcomp__V1__WatchResult result = MCOMP__V1__WATCH_RESULT__INIT;
     result.n_pages = count;
     result.pages = pages;
@@ -69,8 +77,10 @@ static void put_reply(struct conn *conn, const struct watch *watch, Mcomp__V1__W
         stats_count(&conn->io->stats, WIRE_OP_WATCH, MCOMP_OK, 0); /* no data was returned, so skip the operation log */
 }
 
-/** Copies the part of the range that is in one page. Returns false if it is being written or is locked by a transaction. */
-static bool copy_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version, Mcomp__V1__WatchedPage *page)
+/** Copies the part of the range that is in one page. Returns false if it is being written or is locked by a
+ *  transaction. */
+static bool copy_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version,
+                      Mcomp__V1__WatchedPage *page)
 {
     uint64_t first = watch->offset / PAGE_BYTES + index, end = watch->offset + watch->length;
     uint64_t from = index ? first * PAGE_BYTES : watch->offset;
@@ -119,8 +129,13 @@ static struct watch *create_watch(const struct node *node, const struct wire_req
     if (!watch)
         return NULL;
     uint64_t now_ns = clock_mono_ns();
-    *watch = (struct watch){.id = request->id, .offset = params->address - node->base, .length = params->length, .from_ns = now_ns + WATCH_DELAY_NS,
-                            .until_ns = now_ns + (uint64_t)params->wait_ms * 1000000u, .region_epoch = request->region_epoch, .pages = pages};
+    *watch = (struct watch){.id = request->id,
+                            .offset = params->address - node->base,
+                            .length = params->length,
+                            .from_ns = now_ns + WATCH_DELAY_NS,
+                            .until_ns = now_ns + (uint64_t)params->wait_ms * 1000000u,
+                            .region_epoch = request->region_epoch,
+                            .pages = pages};
     watch->checked_epoch = segment_region_epoch(node->segment);
     if (params->n_seen && (params->segment_id == 0 || params->segment_id == segment_info(node->segment).id))
         memcpy(watch->seen, params->seen, params->n_seen * sizeof watch->seen[0]);
@@ -154,14 +169,15 @@ static struct tenant *find_largest_watcher(struct io_thread *io)
     struct tenant *largest = NULL;
     for (const struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
         time_slice_charge(io, sizeof *conn);
-        if (conn->watches && (!largest || conn->caller.tenant->usage[io->index].watched_pages > largest->usage[io->index].watched_pages))
+        if (conn->watches &&
+            (!largest || conn->caller.tenant->usage[io->index].watched_pages > largest->usage[io->index].watched_pages))
             largest = conn->caller.tenant;
     }
     return largest;
 }
 
-/** Frees `pages` by evicting watches of the tenant that has the most, if the newcomer has fewer. Evicted watches are answered as if they
- *  had timed out. */
+/** Frees `pages` by evicting watches of the tenant that has the most, if the newcomer has fewer. Evicted watches are
+ *  answered as if they had timed out. */
 static bool evict_watches(struct conn *newcomer, uint32_t pages)
 {
     struct io_thread *io = newcomer->io;
@@ -209,7 +225,8 @@ enum execute_result run_watch(const struct executor *executor, const struct wire
     adjust_watched_pages(conn, watch->pages);
     conn->watch_count++;
     io->watch_polls++;
-    if (!has_all_versions(watch) && reply_with_changes(conn, watch)) { /* pages that the client has never seen are sent at once */
+    /* pages that the client has never seen are sent at once */
+    if (!has_all_versions(watch) && reply_with_changes(conn, watch)) {
         free_watch(conn, watch);
     } else {
         watch->next = conn->watches;
@@ -243,7 +260,8 @@ static bool has_lost_rights(const struct conn *conn, struct watch *watch)
     if (!conn->caller.has_patterns || watch->checked_epoch == segment_region_epoch(node->segment))
         return false;
     watch->checked_epoch = segment_region_epoch(node->segment);
-    return !name_rights_may_read(node, conn->rights, node->base + watch->offset, node->base + watch->offset + watch->length);
+    return !name_rights_may_read(node, conn->rights, node->base + watch->offset,
+                                 node->base + watch->offset + watch->length);
 }
 
 void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)

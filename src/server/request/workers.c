@@ -17,10 +17,10 @@ struct worker {
 
 struct workers {
     uint32_t started;
-    pthread_mutex_t lock;  /* Guards the fields below. */
+    pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t changed;
     struct fair_queue queue;
-    struct fair_fifo internal;  /* Tasks that belong to no tenant. */
+    struct fair_fifo internal; /* Tasks that belong to no tenant. */
     uint32_t waiting;
     bool stopping;
     struct worker worker[];
@@ -49,7 +49,8 @@ static void *worker_main(void *arg)
     return NULL;
 }
 
-enum mcomp_status workers_start(struct workers **out, const struct node *node, uint32_t count, uint32_t first_writer, struct err *err)
+enum mcomp_status workers_start(struct workers **out, const struct node *node, uint32_t count, uint32_t first_writer,
+                                struct err *err)
 {
     size_t bytes = sizeof(struct workers) + count * sizeof(struct worker);
     struct workers *workers = aligned_alloc(_Alignof(struct workers), bytes);
@@ -61,8 +62,11 @@ enum mcomp_status workers_start(struct workers **out, const struct node *node, u
     for (uint32_t i = 0; i < count; i++) {
         struct worker *worker = &workers->worker[i];
         worker->workers = workers;
-        worker->executor =
-            (struct executor){.node = node, .writer = first_writer + i, .arena = &worker->arena, .stats = &worker->stats, .may_sleep = true};
+        worker->executor = (struct executor){.node = node,
+                                             .writer = first_writer + i,
+                                             .arena = &worker->arena,
+                                             .stats = &worker->stats,
+                                             .may_sleep = true};
         arena_init(&worker->arena);
         int rc = pthread_create(&worker->thread, NULL, worker_main, worker);
         if (rc != 0) {

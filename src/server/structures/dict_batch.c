@@ -8,7 +8,8 @@
 
 #define US_PER_MS 1000u
 
-/** Reads the header and the clock without locks. Leaves batch->region NULL if a writer interfered or the header is not the expected one. */
+/** Reads the header and the clock without locks. Leaves batch->region NULL if a writer interfered or the header is not
+ *  the expected one. */
 static void load_header(struct dict_batch *batch)
 {
     const struct segment *segment = batch->executor->node->segment;
@@ -23,7 +24,8 @@ static void load_header(struct dict_batch *batch)
         return;
     memcpy(header, bytes, sizeof header);
     memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
-    if (!segment_stood_still(segment, &batch->seq_check) || dict_lookup_parse_header(&batch->structure, header, &dict, &err) != MCOMP_OK)
+    if (!segment_stood_still(segment, &batch->seq_check) ||
+        dict_lookup_parse_header(&batch->structure, header, &dict, &err) != MCOMP_OK)
         return;
     batch->dict = dict;
     batch->region = bytes;
@@ -38,11 +40,13 @@ static void refresh_header(struct dict_batch *batch)
         load_header(batch);
 }
 
-enum segment_outcome dict_batch_begin(struct dict_batch *batch, const struct executor *executor, const struct structure_ref *structure, struct err *err)
+enum segment_outcome dict_batch_begin(struct dict_batch *batch, const struct executor *executor,
+                                      const struct structure_ref *structure, struct err *err)
 {
     *batch = (struct dict_batch){.executor = executor, .structure = *structure};
     load_header(batch);
-    enum segment_outcome outcome = batch->region ? SEGMENT_DONE : dictionary_read_header(executor, structure, &batch->dict, err);
+    enum segment_outcome outcome =
+        batch->region ? SEGMENT_DONE : dictionary_read_header(executor, structure, &batch->dict, err);
     if (batch->region)
         structure_table_register(executor->node->structures, batch->dict.id, structure->offset, structure->length);
     batch->structure.id = batch->dict.id; /* The hashes are valid only for this dictionary. */
@@ -61,7 +65,9 @@ static ALWAYS_INLINE bool map_block(const struct dict_batch *batch, uint64_t has
     struct optimistic_source source = {batch->executor->node->segment, batch->structure.offset, &block->seq_check};
     uint32_t number;
     block->seq_check = batch->seq_check;
-    block->bytes = batch->region ? structure_map_block((struct structure_source){optimistic_source_read, &source}, &batch->dict, hash, &number) : NULL;
+    block->bytes = batch->region ? structure_map_block((struct structure_source){optimistic_source_read, &source},
+                                                       &batch->dict, hash, &number)
+                                 : NULL;
     if (!block->bytes)
         return false;
     block->offset = batch->structure.offset + dict_block_offset(&batch->dict, number);
@@ -83,7 +89,8 @@ void dict_batch_prefetch(const struct dict_batch *batch, struct dict_batch_key *
     if (!batch->region)
         return;
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t slot = dict_slot(dict, keys[i].hash), block = dict_block_of_slot(dict, slot, le32_get(batch->region + dict_slot_offset(slot)));
+        uint32_t slot = dict_slot(dict, keys[i].hash),
+                 block = dict_block_of_slot(dict, slot, le32_get(batch->region + dict_slot_offset(slot)));
         atomic_signal_fence(memory_order_seq_cst); /* The compiler must not load the word again after the check. */
         uint64_t offset = dict_block_offset(dict, block < dict->used ? block : 0);
         blocks[i] = batch->region + offset;
@@ -97,13 +104,15 @@ void dict_batch_prefetch(const struct dict_batch *batch, struct dict_batch_key *
 /* ---- gets ---- */
 
 /** Returns false if a writer interfered or the block seems damaged. */
-static bool try_fast_get(struct dict_batch *batch, const struct dict_batch_key *key, struct dictionary_value *value, bool *found)
+static bool try_fast_get(struct dict_batch *batch, const struct dict_batch_key *key, struct dictionary_value *value,
+                         bool *found)
 {
     const struct node *node = batch->executor->node;
     struct key_block block;
     if (!map_block(batch, key->hash, &block))
         return false;
-    enum dict_status status = dict_get(block.bytes, batch->dict.generation, key->hash, key->data, key->bytes, batch->time.now_us / US_PER_MS, &value->entry);
+    enum dict_status status = dict_get(block.bytes, batch->dict.generation, key->hash, key->data, key->bytes,
+                                       batch->time.now_us / US_PER_MS, &value->entry);
     *found = status == DICT_DONE;
     if (*found)
         value->entry.value.data = memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
@@ -114,12 +123,16 @@ static bool try_fast_get(struct dict_batch *batch, const struct dict_batch_key *
         dict_reads_mark(reads, block.bytes, value->entry.key);
     uint64_t header = batch->structure.offset;
     value->time = batch->time;
-    value->position = node->journal ? dict_lookup_journal_position(node->segment, header, header + dict_slot_offset(dict_slot(&batch->dict, key->hash)),
-                                                                   block.offset) : 0;
+    value->position =
+        node->journal
+            ? dict_lookup_journal_position(node->segment, header,
+                                           header + dict_slot_offset(dict_slot(&batch->dict, key->hash)), block.offset)
+            : 0;
     return true;
 }
 
-enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_batch_key *key, struct dictionary_value *value, bool *found, struct err *err)
+enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_batch_key *key,
+                                    struct dictionary_value *value, bool *found, struct err *err)
 {
     if (try_fast_get(batch, key, value, found))
         return SEGMENT_DONE;
@@ -141,11 +154,14 @@ static bool try_fast_change(const struct dict_batch *batch, const struct dict_st
     if (batch->is_sealed || (step->expire_ms != 0 && batch->time.is_stale) || !map_block(batch, step->hash, &block) ||
         !fast_step_begin(&fast, executor->node->segment, executor->writer, block.offset))
         return false;
-    bool is_done = segment_stood_still(fast.segment, &block.seq_check) &&
-                   dict_eval_step(block.bytes, batch->dict.generation, step, batch->time.now_us, &change, &result) == DICT_DONE && !result.released.id;
+    bool is_done =
+        segment_stood_still(fast.segment, &block.seq_check) &&
+        dict_eval_step(block.bytes, batch->dict.generation, step, batch->time.now_us, &change, &result) == DICT_DONE &&
+        !result.released.id;
     if (is_done && change.store_count > 0) {
         for (uint32_t i = 0; i < change.store_count; i++)
-            stores[i] = (struct step_store){block.offset + change.store[i].at, change.store[i].bytes, change.store[i].data};
+            stores[i] =
+                (struct step_store){block.offset + change.store[i].at, change.store[i].bytes, change.store[i].data};
         fast_step_store(&fast, stores, change.store_count);
     }
     fast_step_end(&fast);
@@ -158,7 +174,8 @@ static void encode_found(const struct step *step, const struct dict_step_result 
     *step->answer = result->found;
 }
 
-enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct dict_step *dict_step, bool *found, struct err *err)
+enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct dict_step *dict_step, bool *found,
+                                       struct err *err)
 {
     const struct executor *executor = batch->executor;
     if (try_fast_change(batch, dict_step, found)) {
@@ -166,10 +183,12 @@ enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct di
         return SEGMENT_DONE;
     }
     uint8_t answer = 0;
-    struct step step = {.structure = batch->structure, .dict = *dict_step, .encode = encode_found, .answer_bytes = sizeof answer};
+    struct step step = {
+        .structure = batch->structure, .dict = *dict_step, .encode = encode_found, .answer_bytes = sizeof answer};
     struct step_txn txn = {.steps = &step, .step_count = 1, .answer = &answer, .answer_bytes = sizeof answer};
     enum segment_outcome outcome = execute_with_long_values(executor, NULL, &txn, err);
     refresh_header(batch);
     *found = answer;
-    return outcome == SEGMENT_DONE && txn.result.answer.says != TXN_COMMITTED ? SEGMENT_MIGRATING : outcome; /* The only possible refusal is DICT_FULL. */
+    /* The only possible refusal is DICT_FULL. */
+    return outcome == SEGMENT_DONE && txn.result.answer.says != TXN_COMMITTED ? SEGMENT_MIGRATING : outcome;
 }

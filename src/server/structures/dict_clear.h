@@ -5,7 +5,9 @@
 
 #include "server/structures/step.h"
 
-/** Executes a transaction whose only step is DICT_CLEAR. Returns LOCKED while a prepared transaction uses any block of the part. */
-MUST_CHECK enum segment_outcome dict_clear_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
+/** Executes a transaction whose only step is DICT_CLEAR. Returns LOCKED while a prepared transaction uses any block of
+ *  the part. */
+MUST_CHECK enum segment_outcome dict_clear_execute(const struct executor *executor, struct step_txn *txn,
+                                                   struct err *err);
 
 #endif

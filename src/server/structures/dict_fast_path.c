@@ -17,8 +17,9 @@
 #define ENTRY_PREFIX_BYTES 16u /* The part of an entry before its version. */
 #define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
 
-_Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT == (int)DICT_TEXT && (int)WIRE_VALUE_INTEGER == (int)DICT_INTEGER &&
-                   (int)WIRE_VALUE_REAL == (int)DICT_REAL && (int)WIRE_VALUE_JSON == (int)DICT_JSON && (int)WIRE_STEP_PUT == (int)DICT_PUT &&
+_Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT == (int)DICT_TEXT &&
+                   (int)WIRE_VALUE_INTEGER == (int)DICT_INTEGER && (int)WIRE_VALUE_REAL == (int)DICT_REAL &&
+                   (int)WIRE_VALUE_JSON == (int)DICT_JSON && (int)WIRE_STEP_PUT == (int)DICT_PUT &&
                    (int)WIRE_STEP_ADD == (int)DICT_ADD && (int)WIRE_STEP_APPEND == (int)DICT_APPEND,
                "types and steps have the same numbers in messages and in memory");
 
@@ -26,12 +27,13 @@ _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT ==
 struct batch_target {
     struct wire_part part;
     bool is_log;
-    bool may_read, may_write;   /* The client's rights. Both are false if the header could not be read. */
+    bool may_read, may_write; /* The client's rights. Both are false if the header could not be read. */
     bool has_time;
-    uint64_t offset;            /* Start of the region in the segment. */
-    struct stripe_stamp stamp;  /* Validates the header and the clock. */
+    uint64_t offset;           /* Start of the region in the segment. */
+    struct stripe_stamp stamp; /* Validates the header and the clock. */
     struct dict dict;
-    struct structure_time time; /* Valid if has_time. It is later than any reply that the client saw before it sent this batch. */
+    /* Valid if has_time. It is later than any reply that the client saw before it sent this batch. */
+    struct structure_time time;
 };
 
 /** Location of one request's key. Offsets are relative to the segment. */
@@ -42,7 +44,7 @@ struct key_location {
     struct stripe_stamp slot_stamp; /* Validates that word. */
     uint64_t block_offset;
     uint32_t slot;
-    uint32_t entry_offset;          /* Where prefetching found the first entry of the key's chain in the block, or 0. */
+    uint32_t entry_offset; /* Where prefetching found the first entry of the key's chain in the block, or 0. */
 };
 
 struct batch {
@@ -54,16 +56,18 @@ struct batch {
     uint32_t gets, changes;         /* Number of requests executed. */
     uint32_t target_count;
     uint64_t read_bytes, written_bytes;
-    struct batch_target *targets;   /* One for each region that the requests name. */
+    struct batch_target *targets; /* One for each region that the requests name. */
 };
 
 /* ---- lookup and prefetch ---- */
 
-/** Reads a region's header into *target. Returns false if it is invalid or being changed, or if its layout is unusual. */
+/** Reads a region's header into *target. Returns false if it is invalid or being changed, or if its layout is
+ *  unusual. */
 static bool load_header(const struct batch *batch, struct batch_target *target, uint8_t header[DICT_HEADER_BYTES])
 {
     const struct node *node = batch->admission.executor->node;
-    const struct structure_ref structure = {target->offset, target->part.length, target->part.id, target->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN};
+    const struct structure_ref structure = {target->offset, target->part.length, target->part.id,
+                                            target->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN};
     struct err err;
     if (!fast_path_is_valid_region(node, &structure))
         return false;
@@ -74,7 +78,8 @@ static bool load_header(const struct batch *batch, struct batch_target *target, 
     optimistic_loads_begin();
     memcpy(header, batch->mapping.bytes + structure.offset, DICT_HEADER_BYTES);
     optimistic_loads_end();
-    return stripe_stamp_is_current(&target->stamp) && dict_lookup_parse_header(&structure, header, &target->dict, &err) == MCOMP_OK &&
+    return stripe_stamp_is_current(&target->stamp) &&
+           dict_lookup_parse_header(&structure, header, &target->dict, &err) == MCOMP_OK &&
            (structure.offset + target->dict.first) % STRIPE_BYTES == 0;
 }
 _Static_assert(DICT_BLOCK_BYTES == STRIPE_BYTES, "a block is one stripe");
@@ -86,7 +91,8 @@ static struct batch_target *add_target(struct batch *batch, const struct wire_pa
     struct batch_target *target = &batch->targets[batch->target_count++];
     uint8_t header[DICT_HEADER_BYTES];
     *target = (struct batch_target){.part = *part, .is_log = is_log, .offset = part->address - node->base};
-    if (!load_header(batch, target, header) || !admission_allows(&batch->admission, ACCESS_READ_STRUCTURE, part->address, part->length))
+    if (!load_header(batch, target, header) ||
+        !admission_allows(&batch->admission, ACCESS_READ_STRUCTURE, part->address, part->length))
         return target;
     if (target->dict.cache)
         batch->reads = node->cache_reads;
@@ -100,11 +106,12 @@ static struct batch_target *add_target(struct batch *batch, const struct wire_pa
 
 static inline bool is_target_of(const struct batch_target *target, const struct wire_key_request *key)
 {
-    return target->part.address == key->part.address && target->part.id == key->part.id && target->part.length == key->part.length &&
-           target->is_log == (key->kind == WIRE_STEP_APPEND);
+    return target->part.address == key->part.address && target->part.id == key->part.id &&
+           target->part.length == key->part.length && target->is_log == (key->kind == WIRE_STEP_APPEND);
 }
 
-static __attribute__((noinline)) struct batch_target *find_or_add_target(struct batch *batch, const struct wire_key_request *key)
+static __attribute__((noinline)) struct batch_target *find_or_add_target(struct batch *batch,
+                                                                         const struct wire_key_request *key)
 {
     for (uint32_t i = 0; i < batch->target_count; i++)
         if (is_target_of(&batch->targets[i], key))
@@ -112,11 +119,14 @@ static __attribute__((noinline)) struct batch_target *find_or_add_target(struct 
     return add_target(batch, &key->part, key->kind == WIRE_STEP_APPEND);
 }
 
-/** Checks a request, hashes its key, and prefetches its word of the slot table. Returns false if the request needs the general path. */
-static bool locate_slot(const struct batch *batch, struct batch_target *target, const struct wire_key_request *key, struct key_location *location)
+/** Checks a request, hashes its key, and prefetches its word of the slot table. Returns false if the request needs the
+ *  general path. */
+static bool locate_slot(const struct batch *batch, struct batch_target *target, const struct wire_key_request *key,
+                        struct key_location *location)
 {
-    if (key->kind == WIRE_STEP_GET ? !target->may_read
-                                   : !target->may_write || key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX)
+    if (key->kind == WIRE_STEP_GET
+            ? !target->may_read
+            : !target->may_write || key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX)
         return false;
     location->target = target;
     location->slot_offset = target->offset;
@@ -131,7 +141,8 @@ static bool locate_slot(const struct batch *batch, struct batch_target *target, 
     return true;
 }
 
-/** Finds the block of a key, or a log's current block, and prefetches it. Returns false if the table is being changed or is damaged. */
+/** Finds the block of a key, or a log's current block, and prefetches it. Returns false if the table is being changed
+ *  or is damaged. */
 static bool locate_block(const struct batch *batch, struct key_location *location)
 {
     const struct batch_target *target = location->target;
@@ -143,7 +154,8 @@ static bool locate_block(const struct batch *batch, struct key_location *locatio
     if (!target->is_log)
         block = dict_block_of_slot(dict, location->slot, le32_get(batch->mapping.bytes + location->slot_offset));
     optimistic_loads_end();
-    atomic_signal_fence(memory_order_seq_cst); /* The table's word may change, so the compiler must not load it again. */
+    /* The table's word may change, so the compiler must not load it again. */
+    atomic_signal_fence(memory_order_seq_cst);
     if (block >= dict->used)
         return false;
     location->block_offset = target->offset + dict_block_offset(dict, block);
@@ -165,10 +177,10 @@ static inline void prefetch_for_change(const struct segment_mapping *mapping, co
     __builtin_prefetch(&lane->body[FAST_REPLY_BYTES - 1], 1);
 }
 
-/** Locates the keys of the leading requests that may take the fast path, and returns their number. Each pass reads what the one before has prefetched, so
- *  the cache misses of all requests overlap. */
-static unsigned locate_keys(struct batch *batch, const struct request *requests, const struct wire_key_request *keys, unsigned count,
-                            struct key_location *locations)
+/** Locates the keys of the leading requests that may take the fast path, and returns their number. Each pass reads what
+ *  the one before has prefetched, so the cache misses of all requests overlap. */
+static unsigned locate_keys(struct batch *batch, const struct request *requests, const struct wire_key_request *keys,
+                            unsigned count, struct key_location *locations)
 {
     struct batch_target *target = NULL;
     unsigned hashed = 0, found = 0;
@@ -183,7 +195,10 @@ static unsigned locate_keys(struct batch *batch, const struct request *requests,
     for (unsigned i = 0; i < found; i++) {
         struct key_location *location = &locations[i];
         optimistic_loads_begin();
-        location->entry_offset = keys[i].kind == WIRE_STEP_APPEND ? 0 : dict_prefetch_entry(batch->mapping.bytes + location->block_offset, location->hash);
+        location->entry_offset =
+            keys[i].kind == WIRE_STEP_APPEND
+                ? 0
+                : dict_prefetch_entry(batch->mapping.bytes + location->block_offset, location->hash);
         optimistic_loads_end();
         if (keys[i].kind != WIRE_STEP_GET)
             prefetch_for_change(&batch->mapping, &keys[i].lane, location->block_offset + location->entry_offset);
@@ -194,7 +209,8 @@ static unsigned locate_keys(struct batch *batch, const struct request *requests,
 }
 
 /** The last pass of prefetching, which runs just one request ahead because entries may be long. */
-static inline void prefetch_remainder(const struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
+static inline void prefetch_remainder(const struct batch *batch, const struct wire_key_request *key,
+                                      const struct key_location *location)
 {
     optimistic_loads_begin();
     uint32_t second = dict_prefetch_remainder(batch->mapping.bytes + location->block_offset, location->entry_offset);
@@ -203,7 +219,8 @@ static inline void prefetch_remainder(const struct batch *batch, const struct wi
         __builtin_prefetch(&batch->mapping.writes[(location->block_offset + second) / PAGE_BYTES], 1);
 }
 
-/** Returns true if the header and the key's word of the table are unchanged since the lookup, so that the block is still the right one. */
+/** Returns true if the header and the key's word of the table are unchanged since the lookup, so that the block is
+ *  still the right one. */
 static inline bool is_location_current(const struct key_location *location)
 {
     return stripe_stamp_is_current(&location->target->stamp) && stripe_stamp_is_current(&location->slot_stamp);
@@ -211,7 +228,8 @@ static inline bool is_location_current(const struct key_location *location)
 
 /* ---- execution: a function that returns false has done nothing, and leaves the request to execute() ---- */
 
-/** Sets target->time to the time of the dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
+/** Sets target->time to the time of the dictionary, or to the wall-clock time for a log. Returns false if the clock was
+ *  being saved. */
 static __attribute__((noinline)) bool load_clock(const struct batch *batch, struct batch_target *target)
 {
     struct dict_clock clock;
@@ -234,8 +252,8 @@ static inline bool read_clock(const struct batch *batch, struct batch_target *ta
     return target->has_time || load_clock(batch, target);
 }
 
-static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key, const struct key_location *location,
-                        uint8_t **out)
+static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key,
+                        const struct key_location *location, uint8_t **out)
 {
     const uint8_t *block = batch->mapping.bytes + location->block_offset;
     struct batch_target *target = location->target;
@@ -245,12 +263,15 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
     if (!stripe_stamp_take(&stamp, batch->mapping.stripes, location->block_offset))
         return false;
     optimistic_loads_begin();
-    enum dict_status status = dict_get(block, target->dict.generation, location->hash, key->key, key->key_bytes, 0, &entry);
+    enum dict_status status =
+        dict_get(block, target->dict.generation, location->hash, key->key, key->key_bytes, 0, &entry);
     optimistic_loads_end();
-    if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* Rate limiters and long values need the general path. */
+    /* Rate limiters and long values need the general path. */
+    if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT))
         return false;
     if (status == DICT_DONE)
-        found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
+        found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data,
+                                         entry.version, 0};
     if (status == DICT_DONE && entry.expiry_ms) { /* Entries that never expire need no clock. */
         if (!read_clock(batch, target))
             return false;
@@ -272,70 +293,85 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
 }
 
 /** Commits the writes to a block, which the step has locked. */
-static inline void commit_writes(const struct fast_step *step, const struct wire_key_request *key, const struct key_location *location,
-                                 const struct dict_block_write *writes, uint32_t count, const uint8_t *record)
+static inline void commit_writes(const struct fast_step *step, const struct wire_key_request *key,
+                                 const struct key_location *location, const struct dict_block_write *writes,
+                                 uint32_t count, const uint8_t *record)
 {
     struct step_store stores[FAST_STORES_MAX];
     for (uint32_t i = 0; i < count; i++)
         stores[i] = (struct step_store){location->block_offset + writes[i].at, writes[i].bytes, writes[i].data};
     fast_step_commit(step, &key->lane, stores, count, record);
 }
-_Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && EVENTS_STORES <= FAST_STORES_MAX && sizeof(struct dict_change) <= FAST_STORE_BYTES_MAX &&
-                   WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES, "a fast step holds all stores and the result");
+_Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && EVENTS_STORES <= FAST_STORES_MAX &&
+                   sizeof(struct dict_change) <= FAST_STORE_BYTES_MAX && WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES,
+               "a fast step holds all stores and the result");
 
-/** Shortens the write of an entry, and so its change record, if it replaces an entry of the same size, type and expiry time. */
+/** Shortens the write of an entry, and so its change record, if it replaces an entry of the same size, type and expiry
+ *  time. */
 static inline void skip_unchanged_prefix(const uint8_t *block, struct dict_block_write *write)
 {
     const uint8_t *data = write->data;
     if (write->bytes > ENTRY_PREFIX_BYTES && memcmp(block + write->at, data, ENTRY_PREFIX_BYTES) == 0)
-        *write = (struct dict_block_write){write->at + ENTRY_PREFIX_BYTES, write->bytes - ENTRY_PREFIX_BYTES, data + ENTRY_PREFIX_BYTES};
+        *write = (struct dict_block_write){write->at + ENTRY_PREFIX_BYTES, write->bytes - ENTRY_PREFIX_BYTES,
+                                           data + ENTRY_PREFIX_BYTES};
 }
 
 /** Evaluates a put or add, commits it, and encodes its result into `record`. The block must be locked. */
-static bool execute_put_or_add(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key,
-                               const struct key_location *location, uint8_t *record)
+static bool execute_put_or_add(const struct batch *batch, const struct fast_step *step,
+                               const struct wire_key_request *key, const struct key_location *location, uint8_t *record)
 {
     const struct batch_target *target = location->target;
     const uint8_t *block = batch->mapping.bytes + location->block_offset;
-    const struct dict_step put = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
-                                  .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
+    const struct dict_step put = {.kind = (enum dict_step_kind)key->kind,
+                                  .key = key->key,
+                                  .key_bytes = key->key_bytes,
+                                  .hash = location->hash,
+                                  .value = {(enum dict_type)key->value_type, key->value_bytes, key->value},
+                                  .expire_ms = key->expire_ms};
     struct dict_change change;
     struct dict_step_result result;
-    if (dict_eval_plain_step(block, target->dict.generation, &put, target->time.now_us, &change, &result) != DICT_DONE || result.released.id)
+    if (dict_eval_plain_step(block, target->dict.generation, &put, target->time.now_us, &change, &result) !=
+            DICT_DONE ||
+        result.released.id)
         return false;
     if (step->changes && change.store_count == 1)
         skip_unchanged_prefix(block, &change.store[0]);
-    wire_put_key_record(record, result.found, result.version, (enum wire_value_type)result.value.type, result.has_value ? result.value.data : NULL);
+    wire_put_key_record(record, result.found, result.version, (enum wire_value_type)result.value.type,
+                        result.has_value ? result.value.data : NULL);
     commit_writes(step, key, location, change.store, change.store_count, record);
     return true;
 }
 
 /** Like execute_put_or_add(), for an append to a log. */
-static bool execute_append(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key, const struct key_location *location,
-                           uint8_t *record)
+static bool execute_append(const struct batch *batch, const struct fast_step *step, const struct wire_key_request *key,
+                           const struct key_location *location, uint8_t *record)
 {
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
     struct events_change change;
-    if (events_append(batch->mapping.bytes + location->block_offset, &value, location->target->time.now_us / 1000, &change) != DICT_DONE)
+    if (events_append(batch->mapping.bytes + location->block_offset, &value, location->target->time.now_us / 1000,
+                      &change) != DICT_DONE)
         return false;
     wire_put_append_record(record, change.number);
-    commit_writes(step, key, location, change.store, EVENTS_STORES - (value.bytes == 0), record); /* The last store is the value. */
+    /* The last store is the value. */
+    commit_writes(step, key, location, change.store, EVENTS_STORES - (value.bytes == 0), record);
     return true;
 }
 
-static bool execute_change(struct batch *batch, const struct request *request, const struct wire_key_request *key, const struct key_location *location,
-                           uint8_t **out)
+static bool execute_change(struct batch *batch, const struct request *request, const struct wire_key_request *key,
+                           const struct key_location *location, uint8_t **out)
 {
     struct batch_target *target = location->target;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
     struct fast_step step;
     if (!read_clock(batch, target) || (key->expire_ms != 0 && target->time.is_stale))
         return false;
-    if (!fast_path_lock_session(&batch->session, &batch->admission, key->lane.session) || !fast_step_is_new(batch->segment, &key->lane) ||
+    if (!fast_path_lock_session(&batch->session, &batch->admission, key->lane.session) ||
+        !fast_step_is_new(batch->segment, &key->lane) ||
         !fast_step_begin(&step, batch->segment, batch->admission.executor->writer, location->block_offset))
         return false;
-    bool is_done = is_location_current(location) &&
-                   (target->is_log ? execute_append(batch, &step, key, location, record) : execute_put_or_add(batch, &step, key, location, record));
+    bool is_done =
+        is_location_current(location) && (target->is_log ? execute_append(batch, &step, key, location, record)
+                                                         : execute_put_or_add(batch, &step, key, location, record));
     fast_step_end(&step);
     if (!is_done)
         return false;
@@ -347,16 +383,18 @@ static bool execute_change(struct batch *batch, const struct request *request, c
 }
 
 /** Executes requests until one is declined, and returns their number. */
-static unsigned execute_requests(struct batch *batch, const struct request *requests, const struct wire_key_request *keys,
-                                 const struct key_location *locations, unsigned count, struct reply *reply)
+static unsigned execute_requests(struct batch *batch, const struct request *requests,
+                                 const struct wire_key_request *keys, const struct key_location *locations,
+                                 unsigned count, struct reply *reply)
 {
     uint8_t *out = reply->at;
     unsigned done = 0;
     for (; done < count && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
         if (done + 1 < count)
             prefetch_remainder(batch, &keys[done + 1], &locations[done + 1]);
-        if (keys[done].kind == WIRE_STEP_GET ? !execute_get(batch, &requests[done], &keys[done], &locations[done], &out)
-                                             : !execute_change(batch, &requests[done], &keys[done], &locations[done], &out))
+        if (keys[done].kind == WIRE_STEP_GET
+                ? !execute_get(batch, &requests[done], &keys[done], &locations[done], &out)
+                : !execute_change(batch, &requests[done], &keys[done], &locations[done], &out))
             break;
     }
     fast_path_unlock_session(&batch->session, &batch->admission);
@@ -377,19 +415,22 @@ static void update_stats(const struct batch *batch)
         fast_path_count_steps(&batch->admission, batch->changes, batch->written_bytes);
 }
 
-/** Returns the journal position of the last change to the headers, slots and blocks that `count` gets have read. Call it after the gets. */
-static __attribute__((noinline)) uint64_t journal_position(const struct segment *segment, const struct key_location *locations, unsigned count)
+/** Returns the journal position of the last change to the headers, slots and blocks that `count` gets have read. Call
+ *  it after the gets. */
+static __attribute__((noinline)) uint64_t journal_position(const struct segment *segment,
+                                                           const struct key_location *locations, unsigned count)
 {
     uint64_t position = 0;
     for (unsigned i = 0; i < count; i++) {
-        uint64_t seen = dict_lookup_journal_position(segment, locations[i].target->offset, locations[i].slot_offset, locations[i].block_offset);
+        uint64_t seen = dict_lookup_journal_position(segment, locations[i].target->offset, locations[i].slot_offset,
+                                                     locations[i].block_offset);
         position = seen > position ? seen : position;
     }
     return position;
 }
 
-HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
-                                         struct reply *reply)
+HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests,
+                                         const struct wire_key_request *keys, unsigned count, struct reply *reply)
 {
     const struct node *node = executor->node;
     struct batch_target targets[DICT_FAST_PATH_MAX];
@@ -402,7 +443,8 @@ HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const 
     if (node->oplog) /* Only execute() logs requests, but prefetching helps it too. */
         count = 0;
     unsigned done = execute_requests(&batch, requests, keys, locations, count, reply);
-    reply->position = node->journal && batch.changes == 0 ? journal_position(node->segment, locations, done) : UINT64_MAX;
+    reply->position =
+        node->journal && batch.changes == 0 ? journal_position(node->segment, locations, done) : UINT64_MAX;
     admission_leave(&batch.admission);
     update_stats(&batch);
     return done;

@@ -14,11 +14,13 @@
 #include "server/structures/structure_table.h"
 
 #define US_PER_MS 1000u
-#define ROOM_ATTEMPTS 16u   /* In a nearly full region, each attempt frees about half of the missing space. */
+#define ROOM_ATTEMPTS 16u /* In a nearly full region, each attempt frees about half of the missing space. */
 
 void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err)
 {
-    (void)err_set(err, MCOMP_DATA_LOSS, "the bytes at %#" PRIx64 " are damaged: a program wrote over them. Drop the region, or restore a snapshot",
+    (void)err_set(err, MCOMP_DATA_LOSS,
+                  "the bytes at %#" PRIx64
+                  " are damaged: a program wrote over them. Drop the region, or restore a snapshot",
                   executor->node->base + offset);
 }
 
@@ -28,7 +30,8 @@ static const struct {
              [DICTIONARY_QUEUE] = {"a job queue", "job queue"},
              [DICTIONARY_LOG] = {"an event log", "event log"}};
 
-enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header, struct dict *dict, struct err *err)
+enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header,
+                                           struct dict *dict, struct err *err)
 {
     enum mcomp_status code = dict_parse_header(header, structure->length, dict, err);
     /* An idle client may come back after the structure has migrated, and its memory has a new owner. */
@@ -41,18 +44,21 @@ enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure
     enum dictionary_kind kind = dict->attempts ? DICTIONARY_QUEUE : dict->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN;
     if (structure->kind == DICTIONARY_ANY || structure->kind == kind)
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "this is %s, and no %s", kinds[kind].with_article, kinds[structure->kind].name);
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "this is %s, and no %s", kinds[kind].with_article,
+                   kinds[structure->kind].name);
 }
 
 static enum segment_outcome load_header(struct dict_lookup *lookup)
 {
     const struct executor *executor = lookup->executor;
-    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset, sizeof lookup->header, lookup->header, executor->may_sleep);
+    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset,
+                                                sizeof lookup->header, lookup->header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (dict_lookup_parse_header(lookup->structure, lookup->header, &lookup->dict, lookup->err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    structure_table_register(executor->node->structures, lookup->dict.id, lookup->structure->offset, lookup->structure->length);
+    structure_table_register(executor->node->structures, lookup->dict.id, lookup->structure->offset,
+                             lookup->structure->length);
     return SEGMENT_DONE;
 }
 
@@ -64,10 +70,11 @@ enum segment_outcome dict_lookup_find(struct dict_lookup *lookup)
     if (outcome != SEGMENT_DONE)
         return outcome;
     lookup->hash = lookup->key        ? dict_hash(&lookup->dict, lookup->key, lookup->key_bytes)
-                 : lookup->is_owner ? lookup->piece->owner
-                                  : dict_piece_hash(&lookup->dict, lookup->piece);
+                   : lookup->is_owner ? lookup->piece->owner
+                                      : dict_piece_hash(&lookup->dict, lookup->piece);
     lookup->slot = dict_slot(&lookup->dict, lookup->hash);
-    if (structure_find_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->hash, &lookup->block) != STRUCTURE_DAMAGED)
+    if (structure_find_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->hash,
+                             &lookup->block) != STRUCTURE_DAMAGED)
         return source.outcome;
     outcome = load_header(lookup); /* The block may have been allocated after the header was read. */
     if (outcome != SEGMENT_DONE || lookup->block < lookup->dict.used)
@@ -86,8 +93,9 @@ const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_
         if (dict_lookup_parse_header(lookup->structure, region, dict, lookup->err) != MCOMP_OK)
             return NULL;
     }
-    lookup->moved =
-        dict->slots != slots || dict_block_of_slot(dict, slot, le32_get(region + dict_slot_offset(slot))) != lookup->block || lookup->block >= dict->used;
+    lookup->moved = dict->slots != slots ||
+                    dict_block_of_slot(dict, slot, le32_get(region + dict_slot_offset(slot))) != lookup->block ||
+                    lookup->block >= dict->used;
     return lookup->moved ? NULL : region + dict_block_offset(dict, lookup->block);
 }
 
@@ -103,14 +111,14 @@ uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *s
 
 struct compaction_state {
     struct dict_lookup *lookup;
-    struct dict dict;      /* The header at the time the target block was chosen. */
-    uint32_t to;           /* The target block. */
-    uint32_t used;         /* New count of used blocks for the header. */
-    uint64_t due_us;       /* For a queue, the new due time of the target block. */
+    struct dict dict; /* The header at the time the target block was chosen. */
+    uint32_t to;      /* The target block. */
+    uint32_t used;    /* New count of used blocks for the header. */
+    uint64_t due_us;  /* For a queue, the new due time of the target block. */
     const struct dict_planned_entry *others;
     uint32_t other_count;
     enum dict_status status;
-    bool skipped_block;          /* A candidate block could not be read: it was busy, or a prepared transaction has locked it. */
+    bool skipped_block; /* A candidate block could not be read: it was busy, or a prepared transaction has locked it. */
     struct dict_compaction compaction;
     struct long_garbage garbage; /* Unreferenced long values, whose pieces are discarded. */
 };
@@ -120,7 +128,8 @@ static bool read_candidate(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_
     struct compaction_state *state = arg;
     const struct dict_lookup *lookup = state->lookup;
     uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block);
-    bool is_seen = segment_read(lookup->executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, header, lookup->executor->may_sleep) == SEGMENT_DONE;
+    bool is_seen = segment_read(lookup->executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, header,
+                                lookup->executor->may_sleep) == SEGMENT_DONE;
     state->skipped_block |= !is_seen;
     return is_seen;
 }
@@ -136,9 +145,19 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
     if (!DEFECT(COMPACTION_PASSES_SEAL) && structure_is_sealed(lookup->structure, bytes))
         return STEP_SEALED;
-    const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_offset(dict, state->to),
-                                   region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->garbage.id, state->garbage.count,
-                                   cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)), long_id_is_claimed};
+    const struct dict_full_block full = {lookup->block,
+                                         from,
+                                         state->to,
+                                         state->to == DICT_NO_BLOCK ? NULL
+                                                                    : region + dict_block_offset(dict, state->to),
+                                         region + DICT_TABLE_AT,
+                                         lookup->entry_bytes,
+                                         state->others,
+                                         state->other_count,
+                                         state->garbage.id,
+                                         state->garbage.count,
+                                         cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)),
+                                         long_id_is_claimed};
     state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
     if (state->status != DICT_DONE || room->referenced_count > 0)
         return STEP_NOTHING;
@@ -147,20 +166,25 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
         return STEP_DONE;
     state->used = state->to < dict->used ? dict->used : state->to + 1;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(full.to_block - bytes), room->to_bytes, room->to};
-    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_slot_offset(room->slot), room->words * DICT_WORD_BYTES, room->word};
-    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
+    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_slot_offset(room->slot),
+                                                           room->words * DICT_WORD_BYTES, room->word};
+    step->store[step->store_count++] =
+        (struct step_store){lookup->structure->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
     if (dict->attempts) { /* The full block keeps its due time. A due time that is too early is harmless. */
-        uint64_t here_us = le64_get(region + dict_due_offset(dict, lookup->block)), there_us = le64_get(region + dict_due_offset(dict, state->to));
+        uint64_t here_us = le64_get(region + dict_due_offset(dict, lookup->block)),
+                 there_us = le64_get(region + dict_due_offset(dict, state->to));
         state->due_us = there_us == 0 || (here_us != 0 && here_us < there_us) ? here_us : there_us;
-        step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(dict, state->to), sizeof state->due_us,
-                                                               &state->due_us};
+        step->store[step->store_count++] = (struct step_store){
+            lookup->structure->offset + dict_due_offset(dict, state->to), sizeof state->due_us, &state->due_us};
     }
     return STEP_DONE;
 }
-_Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <= DICTIONARY_MESSAGE_BYTES_MIN,
+_Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <=
+                   DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
-/** Collects the unreferenced long values and the removed jobs that have pieces in the full block or in the destination block. */
+/** Collects the unreferenced long values and the removed jobs that have pieces in the full block or in the destination
+ *  block. */
 static enum segment_outcome find_garbage(struct compaction_state *state)
 {
     const struct dict_lookup *lookup = state->lookup;
@@ -172,13 +196,17 @@ static enum segment_outcome find_garbage(struct compaction_state *state)
     return outcome;
 }
 
-static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, enum space_need need)
+static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure,
+                                       const struct dict *dict, enum space_need need)
 {
-    const struct space_demand demand = {.id = dict->id, .offset = structure->offset, .length = structure->length, .need = need};
-    return dict->cache ? SPACE_REFUSED : migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
+    const struct space_demand demand = {
+        .id = dict->id, .offset = structure->offset, .length = structure->length, .need = need};
+    return dict->cache ? SPACE_REFUSED
+                       : migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
 }
 
-enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict)
+enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure,
+                                             const struct dict *dict)
 {
     enum space_verdict verdict = demand_space(executor, structure, dict, SPACE_FULL);
     if (verdict == SPACE_REFUSED)
@@ -186,13 +214,15 @@ enum segment_outcome dict_lookup_report_full(const struct executor *executor, co
     return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : SEGMENT_DONE;
 }
 
-/** After an attempt to free space, reports a shortage to the migration thread. Returns MIGRATING if the step must wait for more space. */
+/** After an attempt to free space, reports a shortage to the migration thread. Returns MIGRATING if the step must wait
+ *  for more space. */
 static enum segment_outcome report_shortage(struct dict_lookup *lookup, bool is_full_of_live_entries)
 {
     if (lookup->is_out_of_space)
         return dict_lookup_report_full(lookup->executor, lookup->structure, &lookup->dict);
     if ((is_full_of_live_entries && dict_is_short_of_space(&lookup->dict)) || DEFECT(EXPIRED_ENTRIES_COUNT))
-        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict, DEFECT(EXPIRED_ENTRIES_COUNT) ? SPACE_FULL : SPACE_SHORT);
+        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict,
+                           DEFECT(EXPIRED_ENTRIES_COUNT) ? SPACE_FULL : SPACE_SHORT);
     return SEGMENT_DONE;
 }
 
@@ -203,11 +233,13 @@ enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
 
 static bool region_has_grown(const struct dict_lookup *lookup)
 {
-    const struct space_demand shortage = {.id = lookup->dict.id, .offset = lookup->structure->offset, .length = lookup->structure->length};
+    const struct space_demand shortage = {
+        .id = lookup->dict.id, .offset = lookup->structure->offset, .length = lookup->structure->length};
     return migration_has_grown(lookup->executor->node->migration, &shortage);
 }
 
-/** Finishes an attempt to free space. A refusal makes the client look up the region's new length, so a step that is never refused needs an error instead. */
+/** Finishes an attempt to free space. A refusal makes the client look up the region's new length, so a step that is
+ *  never refused needs an error instead. */
 static enum segment_outcome report_growth(struct dict_lookup *lookup, enum segment_outcome outcome)
 {
     if (outcome != SEGMENT_DONE || !lookup->is_out_of_space || !lookup->is_never_refused || !region_has_grown(lookup))
@@ -216,11 +248,13 @@ static enum segment_outcome report_growth(struct dict_lookup *lookup, enum segme
     return SEGMENT_UNDONE;
 }
 
-enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count)
+enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others,
+                                                uint32_t count)
 {
     const struct executor *executor = lookup->executor;
     if (lookup->dict.used == lookup->dict.blocks && region_has_grown(lookup)) {
-        lookup->is_out_of_space = true; /* The refusal makes the client look up the new length, instead of packing the old blocks ever tighter. */
+        /* The refusal makes the client look up the new length, instead of packing the old blocks ever tighter. */
+        lookup->is_out_of_space = true;
         return report_growth(lookup, SEGMENT_DONE);
     }
     struct compaction_state *state = malloc(sizeof *state);
@@ -238,11 +272,15 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
     uint64_t offset = lookup->structure->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
     struct dict_read_bitmap *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
-    struct segment_step step = {.span = {{offset, dict_table_end(&lookup->dict), true},
-                                         {block_at, DICT_BLOCK_BYTES, true}},
-                                .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
+    struct segment_step step = {
+        .span = {{offset, dict_table_end(&lookup->dict), true}, {block_at, DICT_BLOCK_BYTES, true}},
+        .span_count = 2,
+        .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN,
+        .run = run_free_space,
+        .arg = state};
     if (state->to != DICT_NO_BLOCK)
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
+        step.span[step.span_count++] =
+            (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
     struct segment_items items = {.step = &step};
     struct lane_view view;
     state->compaction.referenced_count = 0;
@@ -256,9 +294,11 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         outcome = long_garbage_evict_owners(lookup, state->compaction.referenced, state->compaction.referenced_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
         dict_lookup_set_damaged(executor, block_at, lookup->err);
-    if (state->status == DICT_REFUSED && state->skipped_block) /* Workers wait for busy blocks, so a worker skips only locked ones. */
+    /* Workers wait for busy blocks, so a worker skips only locked ones. */
+    if (state->status == DICT_REFUSED && state->skipped_block)
         outcome = executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
-    lookup->is_out_of_space = state->status == DICT_REFUSED || (!state->compaction.was_cleared && ++lookup->attempts == ROOM_ATTEMPTS);
+    lookup->is_out_of_space =
+        state->status == DICT_REFUSED || (!state->compaction.was_cleared && ++lookup->attempts == ROOM_ATTEMPTS);
     bool was_full = state->compaction.was_full;
     free(state);
     bool may_retry = outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK);

@@ -12,13 +12,15 @@ MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, stru
 /** Converts a validated Part message to a region of this node's segment. */
 struct structure_ref structure_ref_from_part(const struct node *node, const Mcomp__V1__Part *part);
 
-/** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the request. */
-enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
-                            const struct err *err);
+/** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the
+ *  request. */
+enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request,
+                                            struct reply *reply, enum segment_outcome outcome, const struct err *err);
 
-/** Like reply_put(), for the result of a scan. Enlarges the reply for long values, which takes a worker, and counts its bytes as read. */
-enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
-                               void *result);
+/** Like reply_put(), for the result of a scan. Enlarges the reply for long values, which takes a worker, and counts its
+ *  bytes as read. */
+enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply,
+                                    Mcomp__V1__Response__ResultCase which, void *result);
 
 /* In step_message.c. */
 
@@ -32,13 +34,16 @@ static inline struct dict_value dict_value_from_message(const Mcomp__V1__Value *
 }
 
 /** Validates a Value message of at most bytes_max bytes and converts it. to->data points into the message. */
-MUST_CHECK enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
+MUST_CHECK enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to,
+                                              struct err *err);
 
 /** Validates a time to live, and stores it in *step. */
 MUST_CHECK enum mcomp_status dict_parse_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err);
 
-/** Validates a Step message and converts it. Its part must have passed dict_check_part(). Keys and values point into the message. */
-MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err);
+/** Validates a Step message and converts it. Its part must have passed dict_check_part(). Keys and values point into
+ *  the message. */
+MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step,
+                                        struct err *err);
 
 /** Returns true if the step's result may contain an entry or a job. */
 bool step_returns_value(const Mcomp__V1__Step *message);
@@ -48,14 +53,18 @@ struct dict_scan_options {
     const uint8_t *prefix; /* Only keys that start with these bytes are visited. */
     size_t prefix_bytes;
 };
-#define DICT_SCAN_BLOCK_BYTES (4u << 20) /* A scan stops after reading this many bytes of blocks, however few entries have matched. */
+/* A scan stops after reading this many bytes of blocks, however few entries have matched. */
+#define DICT_SCAN_BLOCK_BYTES (4u << 20)
 
 /** Callback for dict_scan(). Returns false if it runs out of memory. */
 typedef bool dict_visit_entry(void *arg, const struct dict_entry *entry);
-/** Visits the entries of some blocks that match `options`, starting at the cursor *from. Sets *from to the next cursor, or to 0 at the end. */
-MUST_CHECK enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
-                                          const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err);
-#define DICT_SCAN_REPLY_BYTES (192u << 10) /* Enough for one dict_scan(): an entry is at most a quarter larger in a message than in its block. */
+/** Visits the entries of some blocks that match `options`, starting at the cursor *from. Sets *from to the next cursor,
+ *  or to 0 at the end. */
+MUST_CHECK enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure,
+                                          uint64_t now_ms, uint64_t *from, const struct dict_scan_options *options,
+                                          dict_visit_entry *visit, void *arg, struct err *err);
+/* Enough for one dict_scan(): an entry is at most a quarter larger in a message than in its block. */
+#define DICT_SCAN_REPLY_BYTES (192u << 10)
 
 /** Growable array of the messages that a scan has collected. All zeros is an empty array. */
 struct dict_list {
@@ -67,7 +76,8 @@ bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
 
 /* In op_jobs.c. */
 
-/** Validates a queue step and converts it. Its value points into the message. Returns UNIMPLEMENTED for any other step. */
+/** Validates a queue step and converts it. Its value points into the message. Returns UNIMPLEMENTED for any other
+ *  step. */
 MUST_CHECK enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
 
 #endif

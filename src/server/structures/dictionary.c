@@ -17,10 +17,12 @@
 
 /* ---- the header ---- */
 
-enum segment_outcome dictionary_read_header(const struct executor *executor, const struct structure_ref *structure, struct dict *dict, struct err *err)
+enum segment_outcome dictionary_read_header(const struct executor *executor, const struct structure_ref *structure,
+                                            struct dict *dict, struct err *err)
 {
     uint8_t header[DICT_HEADER_BYTES];
-    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (dict_lookup_parse_header(structure, header, dict, err) != MCOMP_OK)
@@ -29,8 +31,9 @@ enum segment_outcome dictionary_read_header(const struct executor *executor, con
     return SEGMENT_DONE;
 }
 
-enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
-                                       uint32_t attempts, uint64_t expected_bytes, struct err *err)
+enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure,
+                                       const struct dict_options *options, uint32_t attempts, uint64_t expected_bytes,
+                                       struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     const struct node *node = executor->node;
@@ -38,12 +41,15 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
     uint64_t id = structure->id, address = node->base + structure->offset;
     struct lane_view view;
     while (id == 0)
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
-    bool fits = structure->kind == DICTIONARY_LOG ? dict_init_log_header(header, structure->length, structure->offset, id) :
-                    attempts ? dict_init_queue_header(header, structure->length, structure->offset, id, attempts) : dict_init_header(header, structure->length,
-                        structure->offset, id, options);
+        /* Such a short request cannot fail after boot. */
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);
+    bool fits = structure->kind == DICTIONARY_LOG
+                    ? dict_init_log_header(header, structure->length, structure->offset, id)
+                : attempts ? dict_init_queue_header(header, structure->length, structure->offset, id, attempts)
+                           : dict_init_header(header, structure->length, structure->offset, id, options);
     if (!fits) {
-        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", structure->length);
+        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more",
+                      structure->length);
         return SEGMENT_UNDONE;
     }
     if (structure->offset % DICT_BLOCK_BYTES == 0)
@@ -52,8 +58,12 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
     const struct txn_item list[] = {
         {.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
         {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
-        {.address = address + DICT_CLOCK_SAVED_AT, .length = sizeof clock, .data = (const uint8_t *)&clock, .kind = TXN_ITEM_WRITE}};
-    struct segment_items items = {.items = list, .count = structure->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
+        {.address = address + DICT_CLOCK_SAVED_AT,
+         .length = sizeof clock,
+         .data = (const uint8_t *)&clock,
+         .kind = TXN_ITEM_WRITE}};
+    struct segment_items items = {
+        .items = list, .count = structure->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
     return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 
@@ -73,28 +83,36 @@ static enum step_result run_require_features(struct segment_step *step, const ui
     if (structure_is_sealed(context->structure, bytes))
         return STEP_SEALED;
     context->needs |= le32_get(header + DICT_NEEDS_AT);
-    step->store[step->store_count++] = (struct step_store){context->structure->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
+    step->store[step->store_count++] =
+        (struct step_store){context->structure->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
     return STEP_DONE;
 }
 
-enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure, uint32_t needs, struct err *err)
+enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure,
+                                                 uint32_t needs, struct err *err)
 {
     struct feature_context context = {.structure = structure, .err = err, .needs = needs};
-    struct segment_step step = {.span = {{structure->offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs,
-                                .run = run_require_features, .arg = &context};
+    struct segment_step step = {.span = {{structure->offset, DICT_HEADER_BYTES, true}},
+                                .span_count = 1,
+                                .store_bytes = sizeof needs,
+                                .run = run_require_features,
+                                .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
     return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 
-enum segment_outcome dictionary_require_step_features(const struct executor *executor, const struct structure_ref *structure, const struct dict_step *step,
-                                                      struct err *err)
+enum segment_outcome dictionary_require_step_features(const struct executor *executor,
+                                                      const struct structure_ref *structure,
+                                                      const struct dict_step *step, struct err *err)
 {
     struct dict dict;
     if (step->kind != DICT_ALLOW_STRICT)
         return SEGMENT_DONE;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
-    return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_require_features(executor, structure, DICT_NEEDS_WINDOWS, err);
+    return outcome != SEGMENT_DONE || dict.has_windows
+               ? outcome
+               : dictionary_require_features(executor, structure, DICT_NEEDS_WINDOWS, err);
 }
 
 /* ---- one block ---- */
@@ -104,7 +122,7 @@ struct key_context {
     struct dict_lookup lookup;
     struct dictionary_value *value; /* Results of a get: the entry, and whether it exists. */
     bool *found;
-    struct step *step;              /* This and the next two fields are used only by changes. */
+    struct step *step; /* This and the next two fields are used only by changes. */
     struct step_txn *txn;
     struct dict_change change;
 };
@@ -118,7 +136,8 @@ static enum step_result run_get(struct segment_step *step, const uint8_t *bytes)
         return STEP_NOTHING;
     const struct dict_lookup *lookup = &context->lookup;
     uint64_t hash = dict_hash(&lookup->dict, lookup->key, lookup->key_bytes);
-    enum dict_status status = dict_get(block, lookup->dict.generation, hash, lookup->key, lookup->key_bytes, lookup->now_us / US_PER_MS, &value->entry);
+    enum dict_status status = dict_get(block, lookup->dict.generation, hash, lookup->key, lookup->key_bytes,
+                                       lookup->now_us / US_PER_MS, &value->entry);
     if (status == DICT_DAMAGED) {
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
@@ -142,7 +161,8 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     if (structure_is_sealed(context->lookup.structure, bytes))
         return STEP_SEALED;
-    enum dict_status status = dict_eval_step(block, context->lookup.dict.generation, &context->step->dict, context->lookup.now_us, change, &answer);
+    enum dict_status status = dict_eval_step(block, context->lookup.dict.generation, &context->step->dict,
+                                             context->lookup.now_us, change, &answer);
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
@@ -154,20 +174,22 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
     if (__builtin_expect(context->lookup.dict.has_pieces, 0) &&
-        !long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, context->lookup.hash, answer.has_value ? &answer.value : NULL,
-                          &answer.released))
+        !long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, context->lookup.hash,
+                          answer.has_value ? &answer.value : NULL, &answer.released))
         return STEP_NOTHING;
     if (context->step->dict.kind == DICT_RENEW && answer.has_value)
         dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
     for (uint32_t i = 0; i < change->store_count; i++)
-        step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
+        step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes,
+                                             change->store[i].data};
     step->store_count = change->store_count;
     context->step->encode(context->step, &answer, NULL);
     return STEP_DONE;
 }
 _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
 
-/** Tries an optimistic read, without locking stripes. Returns false if a writer interfered or anything is unusual; the caller then reads with locks. */
+/** Tries an optimistic read, without locking stripes. Returns false if a writer interfered or anything is unusual; the
+ *  caller then reads with locks. */
 static bool try_optimistic_get(struct key_context *context)
 {
     struct dict_lookup *lookup = &context->lookup;
@@ -182,7 +204,8 @@ static bool try_optimistic_get(struct key_context *context)
         return false;
     memcpy(header, bytes, sizeof header);
     memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
-    if (!segment_stood_still(segment, &glance) || dict_lookup_parse_header(lookup->structure, header, dict, lookup->err) != MCOMP_OK)
+    if (!segment_stood_still(segment, &glance) ||
+        dict_lookup_parse_header(lookup->structure, header, dict, lookup->err) != MCOMP_OK)
         return false;
     uint64_t hash = dict_hash(dict, lookup->key, lookup->key_bytes);
     struct optimistic_source source = {segment, lookup->structure->offset, &glance};
@@ -200,7 +223,8 @@ static bool try_optimistic_get(struct key_context *context)
     value->entry.value.data = value->bytes;
     *context->found = status == DICT_DONE;
     if (status == DICT_DONE && value->entry.expiry_ms != 0) { /* Most entries never expire, and need no clock. */
-        structure_table_register(lookup->executor->node->structures, dict->id, lookup->structure->offset, lookup->structure->length);
+        structure_table_register(lookup->executor->node->structures, dict->id, lookup->structure->offset,
+                                 lookup->structure->length);
         value->time = structure_time_of(&clock);
         *context->found = value->entry.expiry_ms > value->time.now_us / US_PER_MS;
     }
@@ -223,12 +247,14 @@ static uint64_t journal_position(const struct key_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     uint64_t region = lookup->structure->offset;
-    return dict_lookup_journal_position(lookup->executor->node->segment, region, region + dict_slot_offset(lookup->slot),
+    return dict_lookup_journal_position(lookup->executor->node->segment, region,
+                                        region + dict_slot_offset(lookup->slot),
                                         region + dict_block_offset(&lookup->dict, lookup->block));
 }
 
-enum segment_outcome dictionary_get(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
-                                    struct dictionary_value *value, bool *found, struct err *err)
+enum segment_outcome dictionary_get(const struct executor *executor, const struct structure_ref *structure,
+                                    const void *key, uint32_t key_bytes, struct dictionary_value *value, bool *found,
+                                    struct err *err)
 {
     struct key_context context;
     struct lane_view view;
@@ -302,7 +328,8 @@ enum segment_outcome dictionary_execute(const struct executor *executor, struct 
     step->answer = txn->answer;
     enum segment_outcome outcome = dictionary_require_step_features(executor, &step->structure, &step->dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read_for_change(executor, &step->structure, dict_step_stores_time(&step->dict), &step->time, err);
+        outcome = structure_clock_read_for_change(executor, &step->structure, dict_step_stores_time(&step->dict),
+                                                  &step->time, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context.lookup.now_us = step->time.now_us;
@@ -312,14 +339,16 @@ enum segment_outcome dictionary_execute(const struct executor *executor, struct 
 /* ---- scanning ---- */
 
 /** Atomically reads a run of hash table slots and the first block_bytes of a block. */
-static enum segment_outcome read_words_and_block(const struct executor *executor, const struct structure_ref *structure, const struct dictionary_run *run,
-                                                 uint32_t block,
-                                      uint32_t block_bytes, uint8_t *answer)
+static enum segment_outcome read_words_and_block(const struct executor *executor, const struct structure_ref *structure,
+                                                 const struct dictionary_run *run, uint32_t block, uint32_t block_bytes,
+                                                 uint8_t *answer)
 {
     const struct node *node = executor->node;
     uint64_t address = node->base + structure->offset;
     const struct txn_item items[] = {
-        {.address = address + dict_slot_offset(run->slot), .length = (run->until - run->slot) * DICT_WORD_BYTES, .kind = TXN_ITEM_READ},
+        {.address = address + dict_slot_offset(run->slot),
+         .length = (run->until - run->slot) * DICT_WORD_BYTES,
+         .kind = TXN_ITEM_READ},
         {.address = address + dict_block_offset(&run->dict, block), .length = block_bytes, .kind = TXN_ITEM_READ}};
     struct segment_items both = {.items = items, .count = 2, .base = node->base, .answer = answer};
     struct lane_view view;
@@ -330,13 +359,15 @@ static enum segment_outcome read_words_and_block(const struct executor *executor
 static uint32_t trim_run(struct dictionary_run *run, const uint8_t *words)
 {
     uint32_t slot = run->slot, block = dict_block_of_slot(&run->dict, slot, le32_get(words));
-    while (slot < run->until && dict_block_of_slot(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
+    while (slot < run->until &&
+           dict_block_of_slot(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
         slot++;
     run->until = slot;
     return block;
 }
 
-enum segment_outcome dictionary_read_run(const struct executor *executor, const struct structure_ref *structure, struct dictionary_run *run, struct err *err)
+enum segment_outcome dictionary_read_run(const struct executor *executor, const struct structure_ref *structure,
+                                         struct dictionary_run *run, struct err *err)
 {
     uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEADER_BYTES];
     struct dict_counts counts;
@@ -345,8 +376,8 @@ enum segment_outcome dictionary_read_run(const struct executor *executor, const 
     if (outcome != SEGMENT_DONE)
         return outcome;
     run->until = run->dict.slots - run->slot < RUN_SLOTS_MAX ? run->dict.slots : run->slot + RUN_SLOTS_MAX;
-    outcome = segment_read(executor->node->segment, structure->offset + dict_slot_offset(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words,
-                           executor->may_sleep);
+    outcome = segment_read(executor->node->segment, structure->offset + dict_slot_offset(run->slot),
+                           (run->until - run->slot) * DICT_WORD_BYTES, words, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEADER_BYTES;

@@ -10,10 +10,10 @@
 #include "storage/segment/changes/journaled.h"
 
 #define US_PER_MS 1000u
-#define READ_BYTES 65536u /* Maximum bytes per read. */
+#define READ_BYTES 65536u  /* Maximum bytes per read. */
 #define READ_ENTRIES 4096u /* Maximum entries per read, so that an I/O thread can build the reply. */
-#define ROUNDS_MAX 1000u  /* Attempts to read a log that keeps changing, before it is considered damaged. */
-#define ROUNDS_AT_ONCE 4u /* Attempts on an I/O thread before a worker takes over. */
+#define ROUNDS_MAX 1000u   /* Attempts to read a log that keeps changing, before it is considered damaged. */
+#define ROUNDS_AT_ONCE 4u  /* Attempts on an I/O thread before a worker takes over. */
 
 static uint64_t block_offset(const struct dict_lookup *lookup, uint32_t block)
 {
@@ -32,11 +32,13 @@ static enum segment_outcome report_grown(const struct dict_lookup *lookup)
     return SEGMENT_UNDONE;
 }
 
-/** A log never becomes full, so its clients would never notice that the region has grown. Therefore a request with an outdated length is refused. */
+/** A log never becomes full, so its clients would never notice that the region has grown. Therefore a request with an
+ *  outdated length is refused. */
 enum segment_outcome event_log_find(struct dict_lookup *lookup)
 {
     const struct executor *executor = lookup->executor;
-    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset, sizeof lookup->header, lookup->header, executor->may_sleep);
+    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset,
+                                                sizeof lookup->header, lookup->header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (dict_lookup_parse_header(lookup->structure, lookup->header, &lookup->dict, lookup->err) != MCOMP_OK)
@@ -78,12 +80,14 @@ static enum step_result run_append(struct segment_step *step, const uint8_t *byt
         return STEP_SEALED;
     enum dict_status status = events_append(bytes + place, &append->txn->steps->dict.value, append->now_ms, change);
     append->is_full = status == DICT_NO_SPACE;
-    if (status == DICT_DAMAGED || status == DICT_REFUSED) /* A refusal means that the current block is closed, which only damage can cause. */
+    /* A refusal means that the current block is closed, which only damage can cause. */
+    if (status == DICT_DAMAGED || status == DICT_REFUSED)
         (void)report_damage(&append->lookup, append->lookup.dict.current);
     if (status != DICT_DONE)
         return STEP_NOTHING;
     for (uint32_t i = 0; i < EVENTS_STORES && change->store[i].bytes > 0; i++)
-        step->store[step->store_count++] = (struct step_store){place + change->store[i].at, change->store[i].bytes, change->store[i].data};
+        step->store[step->store_count++] =
+            (struct step_store){place + change->store[i].at, change->store[i].bytes, change->store[i].data};
     append->txn->steps->encode(append->txn->steps, &(struct dict_step_result){.number = change->number}, NULL);
     return STEP_DONE;
 }
@@ -94,10 +98,13 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
     struct append_context *append = arg;
     const struct dict_lookup *lookup = &append->lookup;
     struct step_txn *txn = append->txn;
-    struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, false}, {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES,
-                                                                                                 true}},
-                                .span_count = 2, .answer_bytes = txn->answer_bytes, .store_bytes = sizeof append->change + txn->steps->dict.value.bytes,
-                                .run = run_append, .arg = append};
+    struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, false},
+                                         {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES, true}},
+                                .span_count = 2,
+                                .answer_bytes = txn->answer_bytes,
+                                .store_bytes = sizeof append->change + txn->steps->dict.value.bytes,
+                                .run = run_append,
+                                .arg = append};
     struct segment_items items = {.step = &step, .answer = txn->answer};
     append->is_full = append->lookup.moved = false;
     enum segment_outcome outcome = step_txn_submit(lookup->executor, txn, &items);
@@ -126,9 +133,11 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
         (void)report_damage(lookup, lookup->dict.current);
         return STEP_NOTHING;
     }
-    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring};
+    step->store[step->store_count++] =
+        (struct step_store){lookup->structure->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring};
     step->store[step->store_count++] = (struct step_store){full, sizeof advance->closed, &advance->closed};
-    step->store[step->store_count++] = (struct step_store){block_offset(lookup, advance->ring.current), sizeof advance->opened, &advance->opened};
+    step->store[step->store_count++] =
+        (struct step_store){block_offset(lookup, advance->ring.current), sizeof advance->opened, &advance->opened};
     return STEP_DONE;
 }
 
@@ -138,15 +147,20 @@ enum segment_outcome event_log_advance(struct dict_lookup *lookup)
     const struct executor *executor = lookup->executor;
     struct advance_context advance = {.lookup = lookup, .ring = events_next_block(&lookup->dict)};
     if (advance.ring.used == lookup->dict.used &&
-        !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset, segment_region_epoch(executor->node->segment)))
+        !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset,
+                                      segment_region_epoch(executor->node->segment)))
         return report_grown(lookup);
     struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, true},
                                          {block_offset(lookup, lookup->dict.current), sizeof advance.closed, true},
                                          {block_offset(lookup, advance.ring.current), sizeof advance.opened, true}},
-                                .span_count = 3, .store_bytes = sizeof advance, .run = run_advance, .arg = &advance};
+                                .span_count = 3,
+                                .store_bytes = sizeof advance,
+                                .run = run_advance,
+                                .arg = &advance};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     return outcome == SEGMENT_UNDONE && lookup->moved ? SEGMENT_DONE : outcome;
 }
 
@@ -169,7 +183,8 @@ enum segment_outcome event_log_append(const struct executor *executor, struct st
     append.txn = txn;
     append.now_ms = system_wall_us() / US_PER_MS;
     txn->steps->answer = txn->answer;
-    return step_retry_loop(executor, (struct step_callbacks){find_current_block, attempt_append, start_next_block}, &append);
+    return step_retry_loop(executor, (struct step_callbacks){find_current_block, attempt_append, start_next_block},
+                           &append);
 }
 
 /* ---- reading ---- */
@@ -181,7 +196,8 @@ static bool read_block_header(void *arg, uint32_t block, uint8_t header[DICT_BLO
                         lookup->executor->may_sleep) == SEGMENT_DONE;
 }
 
-/** Returns why read_block_header() has failed. Workers wait for busy blocks, so on a worker the cause is a prepared transaction's lock. */
+/** Returns why read_block_header() has failed. Workers wait for busy blocks, so on a worker the cause is a prepared
+ *  transaction's lock. */
 static enum segment_outcome unreadable_outcome(const struct dict_lookup *lookup)
 {
     return lookup->executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
@@ -191,7 +207,8 @@ static enum segment_outcome unreadable_outcome(const struct dict_lookup *lookup)
 static enum segment_outcome read_newest(struct dict_lookup *lookup, struct events_block_header *newest)
 {
     struct copy_source source = {lookup->executor, lookup->structure->offset, SEGMENT_DONE};
-    enum structure_status status = structure_read_log_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->dict.current, newest);
+    enum structure_status status = structure_read_log_block((struct structure_source){copy_source_read, &source},
+                                                            &lookup->dict, lookup->dict.current, newest);
     if (status == STRUCTURE_UNREADABLE)
         return source.outcome;
     if (status == STRUCTURE_DAMAGED)
@@ -208,26 +225,30 @@ static enum segment_outcome report_no_memory(const struct dict_lookup *lookup)
 /** Returns the later of `position` and the journal position of the block's last change. */
 static uint64_t journal_position(const struct dict_lookup *lookup, uint32_t block, uint64_t position)
 {
-    uint64_t seen = lookup->executor->node->journal ? segment_journal_required_position(lookup->executor->node->segment, block_offset(lookup, block),
-                                                                                        DICT_BLOCK_BYTES) :
-        0;
+    uint64_t seen = lookup->executor->node->journal
+                        ? segment_journal_required_position(lookup->executor->node->segment,
+                                                            block_offset(lookup, block), DICT_BLOCK_BYTES)
+                        : 0;
     return seen > position ? seen : position;
 }
 
-/** Copies entries of a block without locks, which nearly always works. Returns false if the caller must read with locks. */
-static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_range *run, uint8_t **copy)
+/** Copies entries of a block without locks, which nearly always works. Returns false if the caller must read with
+ *  locks. */
+static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries,
+                                  struct events_range *run, uint8_t **copy)
 {
     const struct segment *segment = lookup->executor->node->segment;
     struct segment_glance glance = {0};
     const uint8_t *bytes = segment_look(segment, &glance, block_offset(lookup, block), DICT_BLOCK_BYTES);
-    if (!bytes || !events_select(bytes, number, entries, READ_BYTES, run) || !(*copy = arena_alloc(lookup->executor->arena, run->end - run->at + 1)))
+    if (!bytes || !events_select(bytes, number, entries, READ_BYTES, run) ||
+        !(*copy = arena_alloc(lookup->executor->arena, run->end - run->at + 1)))
         return false;
     memcpy(*copy, bytes + run->at, run->end - run->at);
     return segment_stood_still(segment, &glance);
 }
 
-static enum segment_outcome select_entries(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_range *run,
-                                           uint8_t **copy)
+static enum segment_outcome select_entries(const struct dict_lookup *lookup, uint32_t block, uint64_t number,
+                                           uint32_t entries, struct events_range *run, uint8_t **copy)
 {
     const struct executor *executor = lookup->executor;
     if (try_optimistic_select(lookup, block, number, entries, run, copy))
@@ -235,7 +256,8 @@ static enum segment_outcome select_entries(const struct dict_lookup *lookup, uin
     uint8_t *whole = arena_alloc(executor->arena, DICT_BLOCK_BYTES);
     if (!whole)
         return report_no_memory(lookup);
-    enum segment_outcome outcome = segment_read(executor->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES, whole, executor->may_sleep);
+    enum segment_outcome outcome = segment_read(executor->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES,
+                                                whole, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     *copy = whole;
@@ -261,7 +283,8 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
         return outcome;
     if (run.entries == 0)
         return SEGMENT_UNDONE;
-    if (run.number != number) { /* The entry was overwritten. The run starts at the oldest entry only if the log has not advanced meanwhile. */
+    /* The entry was overwritten. The run starts at the oldest entry only if the log has not advanced meanwhile. */
+    if (run.number != number) {
         struct dict_lookup now = *lookup;
         outcome = event_log_find(&now);
         if (outcome != SEGMENT_DONE || memcmp(now.header, lookup->header, sizeof now.header) != 0)
@@ -276,9 +299,10 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
     return SEGMENT_DONE;
 }
 
-/* Verifies that the reader's last entry is still in the log. After a drop, a restore or a loss of recent writes, another entry may have its number, but not its
- * time. An entry that was overwritten cannot be verified. Call this after the read, so that entries of a log that replaced the old one meanwhile are refused.
- * Returns UNDONE without an error if the log has moved on to another block. */
+/* Verifies that the reader's last entry is still in the log. After a drop, a restore or a loss of recent writes,
+ * another entry may have its number, but not its time. An entry that was overwritten cannot be verified. Call this
+ * after the read, so that entries of a log that replaced the old one meanwhile are refused. Returns UNDONE without an
+ * error if the log has moved on to another block. */
 static enum segment_outcome verify_position(struct dict_lookup *lookup, struct event_log_query *query)
 {
     struct events_range run;
@@ -286,7 +310,9 @@ static enum segment_outcome verify_position(struct dict_lookup *lookup, struct e
     uint8_t *copy = NULL;
     if (query->after == 0 || (query->after_ms == 0 && (query->entries > 0 || !query->wants_after_ms)))
         return SEGMENT_DONE;
-    uint32_t block = query->after < query->newest.first ? events_find_block(&lookup->dict, query->after, read_block_header, lookup) : lookup->dict.current;
+    uint32_t block = query->after < query->newest.first
+                         ? events_find_block(&lookup->dict, query->after, read_block_header, lookup)
+                         : lookup->dict.current;
     if (block == DICT_NO_BLOCK)
         return unreadable_outcome(lookup);
     enum segment_outcome outcome = select_entries(lookup, block, query->after, 1, &run, &copy);
@@ -299,8 +325,11 @@ static enum segment_outcome verify_position(struct dict_lookup *lookup, struct e
         query->after_ms = is_there ? event.time_ms : 0;
         return SEGMENT_DONE;
     }
-    (void)err_set(lookup->err, MCOMP_OUT_OF_RANGE, "entry %" PRIu64 " is not the one that was read: the log was dropped or restored since. Read it again from "
-                  "the start, or from an entry that it still has", query->after);
+    (void)err_set(lookup->err, MCOMP_OUT_OF_RANGE,
+                  "entry %" PRIu64
+                  " is not the one that was read: the log was dropped or restored since. Read it again from "
+                  "the start, or from an entry that it still has",
+                  query->after);
     return SEGMENT_UNDONE;
 }
 
@@ -320,7 +349,9 @@ static enum segment_outcome try_query(struct dict_lookup *lookup, void *arg)
         outcome = query->after + 1 < query->next ? try_to_read(lookup, query) : SEGMENT_DONE;
         return outcome == SEGMENT_DONE ? verify_position(lookup, query) : outcome;
     }
-    (void)err_set(lookup->err, MCOMP_OUT_OF_RANGE, "the log has no entry %" PRIu64 " yet: the last is %" PRIu64 ". If it was restored, read on from there",
+    (void)err_set(lookup->err, MCOMP_OUT_OF_RANGE,
+                  "the log has no entry %" PRIu64 " yet: the last is %" PRIu64
+                  ". If it was restored, read on from there",
                   query->after, query->next - 1);
     return SEGMENT_UNDONE;
 }
@@ -333,7 +364,8 @@ static enum segment_outcome try_usage(struct dict_lookup *lookup, void *arg)
     enum segment_outcome outcome = read_newest(lookup, &newest);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    enum structure_status status = structure_count_log((struct structure_source){copy_source_read, &source}, &lookup->dict, &newest, arg);
+    enum structure_status status =
+        structure_count_log((struct structure_source){copy_source_read, &source}, &lookup->dict, &newest, arg);
     outcome = status == STRUCTURE_UNREADABLE ? source.outcome : event_log_find(&now);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -342,8 +374,11 @@ static enum segment_outcome try_usage(struct dict_lookup *lookup, void *arg)
     return status == STRUCTURE_OK ? SEGMENT_DONE : report_damage(lookup, events_oldest_block(&lookup->dict));
 }
 
-/** Repeats an attempt until it sees a consistent log. The attempt returns UNDONE without an error if the log has advanced meanwhile. */
-static enum segment_outcome retry_read(struct dict_lookup *lookup, enum segment_outcome (*attempt)(struct dict_lookup *lookup, void *arg), void *arg)
+/** Repeats an attempt until it sees a consistent log. The attempt returns UNDONE without an error if the log has
+ *  advanced meanwhile. */
+static enum segment_outcome retry_read(struct dict_lookup *lookup,
+                                       enum segment_outcome (*attempt)(struct dict_lookup *lookup, void *arg),
+                                       void *arg)
 {
     lookup->err->code = MCOMP_OK;
     for (uint32_t rounds = 0; rounds < ROUNDS_MAX; rounds++) {
@@ -358,13 +393,17 @@ static enum segment_outcome retry_read(struct dict_lookup *lookup, enum segment_
     return report_damage(lookup, lookup->dict.current);
 }
 
-enum segment_outcome event_log_usage(const struct executor *executor, const struct structure_ref *structure, struct structure_usage *usage, struct err *err)
+enum segment_outcome event_log_usage(const struct executor *executor, const struct structure_ref *structure,
+                                     struct structure_usage *usage, struct err *err)
 {
-    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_usage, usage);
+    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_usage,
+                      usage);
 }
 
-enum segment_outcome event_log_read(const struct executor *executor, const struct structure_ref *structure, struct event_log_query *query, struct err *err)
+enum segment_outcome event_log_read(const struct executor *executor, const struct structure_ref *structure,
+                                    struct event_log_query *query, struct err *err)
 {
     query->max_entries = query->max_entries && query->max_entries < READ_ENTRIES ? query->max_entries : READ_ENTRIES;
-    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_query, query);
+    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_query,
+                      query);
 }

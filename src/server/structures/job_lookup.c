@@ -46,8 +46,8 @@ static enum dict_status copy_job(struct long_block_op *block, const uint8_t *byt
     return DICT_DONE;
 }
 
-enum segment_outcome job_lookup_by_number(const struct executor *executor, const struct structure_ref *structure, uint64_t number, struct job_copy *copy,
-                                          struct err *err)
+enum segment_outcome job_lookup_by_number(const struct executor *executor, const struct structure_ref *structure,
+                                          uint64_t number, struct job_copy *copy, struct err *err)
 {
     struct job_read read;
     long_block_init(&read.block, executor, structure, NULL, err);
@@ -66,8 +66,8 @@ enum segment_outcome job_lookup_by_number(const struct executor *executor, const
     return SEGMENT_DONE;
 }
 
-enum segment_outcome job_lookup_long_value(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, struct job *job,
-                                           struct err *err)
+enum segment_outcome job_lookup_long_value(const struct executor *executor, const struct structure_ref *structure,
+                                           const struct dict *dict, struct job *job, struct err *err)
 {
     const struct dict_long_ref ref = long_value_ref(&job->value);
     uint8_t key[JOBS_KEY_BYTES];
@@ -81,7 +81,8 @@ enum segment_outcome job_lookup_long_value(const struct executor *executor, cons
         return SEGMENT_UNDONE;
     }
     jobs_encode_key(job->number, key);
-    enum segment_outcome outcome = long_value_read(executor, structure, dict, dict_hash(dict, key, sizeof key), &ref, bytes, &is_complete, err);
+    enum segment_outcome outcome =
+        long_value_read(executor, structure, dict, dict_hash(dict, key, sizeof key), &ref, bytes, &is_complete, err);
     job->value = (struct dict_value){(enum dict_type)(job->value.type & ~DICT_LONG), ref.bytes, bytes};
     if (outcome != SEGMENT_DONE || is_complete)
         return outcome;
@@ -98,13 +99,14 @@ enum segment_outcome job_lookup_long_value(const struct executor *executor, cons
 static enum dict_status read_key_record(struct long_block_op *block, const uint8_t *bytes)
 {
     struct job_key_record record;
-    enum dict_status status = job_key_get(&block->lookup.dict, bytes, block->lookup.key, block->lookup.key_bytes, &record);
+    enum dict_status status =
+        job_key_get(&block->lookup.dict, bytes, block->lookup.key, block->lookup.key_bytes, &record);
     ((struct job_read *)block)->number = record.header.job;
     return status;
 }
 
-static enum segment_outcome read_key(const struct executor *executor, const struct structure_ref *structure, const uint8_t *key, uint32_t key_bytes,
-                                     struct job_read *read, struct err *err)
+static enum segment_outcome read_key(const struct executor *executor, const struct structure_ref *structure,
+                                     const uint8_t *key, uint32_t key_bytes, struct job_read *read, struct err *err)
 {
     long_block_init(&read->block, executor, structure, NULL, err);
     read->block.lookup.key = key;
@@ -114,8 +116,8 @@ static enum segment_outcome read_key(const struct executor *executor, const stru
     return long_block_execute(&read->block);
 }
 
-enum segment_outcome job_lookup_key(const struct executor *executor, const struct structure_ref *structure, const uint8_t *key, uint32_t key_bytes,
-                                    uint64_t *number, struct err *err)
+enum segment_outcome job_lookup_key(const struct executor *executor, const struct structure_ref *structure,
+                                    const uint8_t *key, uint32_t key_bytes, uint64_t *number, struct err *err)
 {
     struct job_read read;
     enum segment_outcome outcome = read_key(executor, structure, key, key_bytes, &read, err);
@@ -123,13 +125,14 @@ enum segment_outcome job_lookup_key(const struct executor *executor, const struc
     return outcome;
 }
 
-enum segment_outcome job_lookup_by_key(const struct executor *executor, const struct structure_ref *structure, const uint8_t *key, uint32_t key_bytes,
-                                       struct job_copy *copy, struct err *err)
+enum segment_outcome job_lookup_by_key(const struct executor *executor, const struct structure_ref *structure,
+                                       const uint8_t *key, uint32_t key_bytes, struct job_copy *copy, struct err *err)
 {
     struct job_read read;
     copy->job = (struct job){0};
     copy->position = 0;
-    /* A missing job proves nothing until the record is read again: a newer job may have got the key between the two reads. */
+    /* A missing job proves nothing until the record is read again: a newer job may have got the key between the two
+     * reads. */
     for (uint64_t missing = 0;; missing = read.number) {
         enum segment_outcome outcome = read_key(executor, structure, key, key_bytes, &read, err);
         bool is_absent = read.number == 0 || read.number == missing;

@@ -23,9 +23,11 @@ uint64_t job_queue_started_us(const struct node *node, const struct structure_ti
     return time->now_us > serving_us ? time->now_us - serving_us : 0;
 }
 
-static enum segment_outcome read_queue_header(const struct executor *executor, const struct structure_ref *structure, struct jobs_header *header)
+static enum segment_outcome read_queue_header(const struct executor *executor, const struct structure_ref *structure,
+                                              struct jobs_header *header)
 {
-    return segment_read(executor->node->segment, job_queue_header_offset(structure), sizeof *header, (uint8_t *)header, executor->may_sleep);
+    return segment_read(executor->node->segment, job_queue_header_offset(structure), sizeof *header, (uint8_t *)header,
+                        executor->may_sleep);
 }
 
 struct reserve_context {
@@ -39,7 +41,8 @@ static enum step_result run_reserve(struct segment_step *step, const uint8_t *by
     struct reserve_context *context = step->arg;
     uint64_t last_offset = job_queue_header_offset(context->structure) + offsetof(struct jobs_header, last);
     struct dict dict;
-    if (dict_lookup_parse_header(context->structure, bytes + context->structure->offset, &dict, context->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(context->structure, bytes + context->structure->offset, &dict, context->err) !=
+        MCOMP_OK)
         return STEP_NOTHING;
     if (structure_is_sealed(context->structure, bytes))
         return STEP_SEALED;
@@ -48,22 +51,27 @@ static enum step_result run_reserve(struct segment_step *step, const uint8_t *by
     return STEP_DONE;
 }
 
-enum segment_outcome job_queue_reserve_number(const struct executor *executor, const struct structure_ref *structure, uint64_t *number, struct err *err)
+enum segment_outcome job_queue_reserve_number(const struct executor *executor, const struct structure_ref *structure,
+                                              uint64_t *number, struct err *err)
 {
     struct reserve_context context = {.structure = structure, .err = err};
-    struct segment_step step = {.span = {{structure->offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context.number,
-                                .run = run_reserve, .arg = &context};
+    struct segment_step step = {.span = {{structure->offset, HEADER_BYTES, true}},
+                                .span_count = 1,
+                                .store_bytes = sizeof context.number,
+                                .run = run_reserve,
+                                .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     *number = context.number;
     return outcome;
 }
 
 /* ---- shared with the fast path ---- */
 
-/** The index of a queue's block. The write permits of the block's stripe protect it. Only single steps keep it up to date, so it is discarded after any other
- *  write to the stripe, such as a transaction, a compaction or a restore. */
+/** The index of a queue's block. The write permits of the block's stripe protect it. Only single steps keep it up to
+ *  date, so it is discarded after any other write to the stripe, such as a transaction, a compaction or a restore. */
 struct job_block_cache {
     uint64_t version;    /* segment_stripe_version() of the block that the index describes. */
     uint64_t started_us; /* As in the steps that have used the index. */
@@ -75,7 +83,8 @@ struct job_block_cache *job_queue_create_caches(uint64_t bytes)
     return calloc(bytes / DICT_BLOCK_BYTES + 1, sizeof(struct job_block_cache));
 }
 
-struct job_block_cache *job_queue_load_cache(const struct node *node, const struct structure_ref *structure, uint32_t block, struct jobs_step_input *view)
+struct job_block_cache *job_queue_load_cache(const struct node *node, const struct structure_ref *structure,
+                                             uint32_t block, struct jobs_step_input *view)
 {
     uint64_t offset = structure->offset + dict_block_offset(view->dict, block);
     view->index = NULL;
@@ -99,27 +108,32 @@ void job_queue_update_cache(struct job_block_cache *cache, const struct jobs_cha
     cache->version++;
 }
 
-uint32_t job_queue_list_stores(const struct structure_ref *structure, uint32_t block, const struct jobs_step_input *view, const struct jobs_change *change,
+uint32_t job_queue_list_stores(const struct structure_ref *structure, uint32_t block,
+                               const struct jobs_step_input *view, const struct jobs_change *change,
                                struct step_store stores[STEP_STORES_MAX])
 {
     uint64_t block_offset = structure->offset + dict_block_offset(view->dict, block);
     uint32_t count = 0;
-    for (const struct dict_block_write *one = change->block.store; one < change->block.store + change->block.store_count; one++)
+    for (const struct dict_block_write *one = change->block.store;
+         one < change->block.store + change->block.store_count; one++)
         stores[count++] = (struct step_store){block_offset + one->at, one->bytes, one->data};
     for (const struct dict_block_write *one = change->details; one < change->details + change->details_count; one++)
         stores[count++] = (struct step_store){block_offset + one->at, one->bytes, one->data};
     if (change->due_us != view->due_us)
-        stores[count++] = (struct step_store){structure->offset + dict_due_offset(view->dict, block), JOB_DUE_BYTES, &change->due_us};
+        stores[count++] =
+            (struct step_store){structure->offset + dict_due_offset(view->dict, block), JOB_DUE_BYTES, &change->due_us};
     if (change->has_head)
         stores[count++] = (struct step_store){job_queue_header_offset(structure), sizeof change->head, &change->head};
     return count;
 }
-/* A step that stores an error text has one more write to the block than a put, but does not write the queue's header. */
+/* A step that stores an error text has one more write to the block than a put, but does not write the queue's
+ * header. */
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
 void job_queue_compare_blocks(struct earliest_blocks *found, const uint8_t *words, uint32_t first, uint32_t count)
 {
-    uint64_t earliest = found->due_us - 1, second = found->others_due_us - 1; /* Subtracting 1 makes blocks without a job come last. */
+    /* Subtracting 1 makes blocks without a job come last. */
+    uint64_t earliest = found->due_us - 1, second = found->others_due_us - 1;
     for (uint32_t i = 0; i < count; i++) {
         uint64_t due = le64_get(words + (size_t)i * JOB_DUE_BYTES) - 1;
         if (__builtin_expect(due >= second, 1))
@@ -142,10 +156,10 @@ struct job_context {
     struct step_txn *txn;
     struct step *step;
     uint8_t key[JOBS_KEY_BYTES];
-    uint64_t number;         /* Number of the job, except for TAKE. */
-    uint64_t due_us;         /* TAKE: due time of the chosen block, or 0 if no job is due. */
-    uint64_t others_due_us;  /* TAKE: earliest due time of the other blocks, or 0 if they have no jobs. */
-    uint32_t answer_bytes;   /* Size of the recorded answer. The segment reserves it before a take knows its job. */
+    uint64_t number;        /* Number of the job, except for TAKE. */
+    uint64_t due_us;        /* TAKE: due time of the chosen block, or 0 if no job is due. */
+    uint64_t others_due_us; /* TAKE: earliest due time of the other blocks, or 0 if they have no jobs. */
+    uint32_t answer_bytes;  /* Size of the recorded answer. The segment reserves it before a take knows its job. */
     bool needs_tidying;
     struct job_block_cache *cache;
     struct jobs_change change;
@@ -156,7 +170,8 @@ static bool is_take(const struct job_context *context)
     return context->step->job.kind == JOB_TAKE;
 }
 
-/** Fills in the view from the locked bytes and returns the block. Returns NULL if the lookup is out of date or an error was set. */
+/** Fills in the view from the locked bytes and returns the block. Returns NULL if the lookup is out of date or an error
+ *  was set. */
 static const uint8_t *load_view(struct job_context *context, const uint8_t *bytes, struct jobs_step_input *view)
 {
     struct dict_lookup *lookup = &context->lookup;
@@ -167,7 +182,8 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
         struct dict dict;
         if (dict_lookup_parse_header(lookup->structure, region, &dict, lookup->err) != MCOMP_OK)
             return NULL;
-        lookup->moved = dict.slots != lookup->dict.slots || le64_get(region + dict_due_offset(&dict, lookup->block)) != context->due_us;
+        lookup->moved = dict.slots != lookup->dict.slots ||
+                        le64_get(region + dict_due_offset(&dict, lookup->block)) != context->due_us;
         view->block = lookup->moved ? NULL : region + dict_block_offset(&dict, lookup->block);
     }
     if (!view->block)
@@ -181,14 +197,16 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     view->is_full = lookup->is_out_of_space;
     context->cache = job_queue_load_cache(lookup->executor->node, lookup->structure, lookup->block, view);
     /* A concurrent put may have used this job number. */
-    lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
+    lookup->moved =
+        context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
 }
 
 /** Hands the change to the segment. The step must then return STEP_DONE. */
 static void add_stores(const struct job_context *context, const struct jobs_step_input *view, struct segment_step *step)
 {
-    step->store_count = job_queue_list_stores(context->lookup.structure, context->lookup.block, view, &context->change, step->store);
+    step->store_count =
+        job_queue_list_stores(context->lookup.structure, context->lookup.block, view, &context->change, step->store);
     job_queue_update_cache(context->cache, &context->change);
 }
 
@@ -198,8 +216,9 @@ static bool record_long_values(struct job_context *context)
     struct jobs_change *change = &context->change;
     uint8_t key[JOBS_KEY_BYTES];
     jobs_encode_key(is_take(context) ? change->job.number : context->number, key);
-    return long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
-                          is_take(context) ? &change->job.value : NULL, &change->released);
+    return long_refs_record(&context->step->refs, context->lookup.executor->may_sleep,
+                            dict_hash(&context->lookup.dict, key, sizeof key),
+                            is_take(context) ? &change->job.value : NULL, &change->released);
 }
 
 /** Returns the size of the answer to record for a step that returns so many bytes of a job. */
@@ -208,9 +227,11 @@ static uint32_t size_answer(const struct job_context *context, uint32_t value_by
     uint32_t bytes = job_take_answer_bytes(value_bytes);
     return is_take(context) && bytes < context->txn->answer_bytes ? bytes : context->txn->answer_bytes;
 }
-_Static_assert(JOB_TAKE_INLINE_BYTES == LAYOUT_INLINE_BYTES, "the answer of a short job needs no space outside its lane");
+_Static_assert(JOB_TAKE_INLINE_BYTES == LAYOUT_INLINE_BYTES,
+               "the answer of a short job needs no space outside its lane");
 
-/** Returns true if the reserved answer has the right size for the job that is being taken. Otherwise requests another attempt with that size. */
+/** Returns true if the reserved answer has the right size for the job that is being taken. Otherwise requests another
+ *  attempt with that size. */
 static bool has_reserved_answer(struct job_context *context)
 {
     uint32_t bytes = size_answer(context, context->change.job.value.bytes);
@@ -274,16 +295,20 @@ static struct segment_step build_segment_step(struct job_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     uint64_t offset = lookup->structure->offset;
-    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = lookup->entry_bytes + JOB_STORED_OVERHEAD_BYTES,
+    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}},
+                                .span_count = 1,
+                                .store_bytes = lookup->entry_bytes + JOB_STORED_OVERHEAD_BYTES,
                                 .arg = context};
     if (is_take(context) && context->due_us == 0) {
         step.run = run_without_job;
         return step;
     }
     step.run = run_step;
-    step.span[step.span_count++] = (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), JOB_DUE_BYTES, true};
+    step.span[step.span_count++] =
+        (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), JOB_DUE_BYTES, true};
     if (is_take(context))
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
+        step.span[step.span_count++] =
+            (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
     else
         step.span_count += dict_lookup_spans(lookup, step.span + step.span_count, true);
     return step;
@@ -304,12 +329,14 @@ static enum segment_outcome find_earliest(struct job_context *context)
     struct earliest_blocks found = {0};
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
         count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
-        outcome = segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first), count * JOB_DUE_BYTES, words,
-                               executor->may_sleep);
+        outcome =
+            segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first),
+                         count * JOB_DUE_BYTES, words, executor->may_sleep);
         if (outcome == SEGMENT_DONE)
             job_queue_compare_blocks(&found, words, first, count);
     }
-    if (outcome == SEGMENT_DONE) /* Read the clock last, or a job that was put meanwhile would not seem due, and the take would wait needlessly. */
+    /* Read the clock last, or a job that was put meanwhile would not seem due, and the take would wait needlessly. */
+    if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, lookup->structure, time);
     lookup->block = found.block;
     context->due_us = found.due_us;
@@ -317,9 +344,11 @@ static enum segment_outcome find_earliest(struct job_context *context)
     wakeup->due_us = context->due_us;
     if (context->due_us > time->now_us)
         context->due_us = 0; /* No job is due yet. */
-    if (outcome == SEGMENT_DONE && context->due_us != 0 && time->is_stale) /* A take that finds no due job does not change the queue. */
+    /* A take that finds no due job does not change the queue. */
+    if (outcome == SEGMENT_DONE && context->due_us != 0 && time->is_stale)
         outcome = structure_clock_save(executor, lookup->structure, time, lookup->err);
-    lookup->now_us = wakeup->now_us = time->now_us; /* The step must use the same time, or the retries might never end. */
+    /* The step must use the same time, or the retries might never end. */
+    lookup->now_us = wakeup->now_us = time->now_us;
     return outcome;
 }
 
@@ -330,8 +359,8 @@ static enum segment_outcome find_block(void *arg)
     struct jobs_header header;
     if (step->kind == JOB_TAKE)
         return find_earliest(context);
-    enum segment_outcome outcome = structure_clock_read_for_change(context->lookup.executor, context->lookup.structure, true, &context->step->time,
-                                                                   context->lookup.err);
+    enum segment_outcome outcome = structure_clock_read_for_change(context->lookup.executor, context->lookup.structure,
+                                                                   true, &context->step->time, context->lookup.err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context->lookup.now_us = context->step->time.now_us;
@@ -349,24 +378,30 @@ static enum segment_outcome find_block(void *arg)
 /* ---- waiting without taking ---- */
 
 /** Replaces a block's stored due time, which may be too early, with the exact one. `copy` is scratch space. */
-static enum segment_outcome read_exact_due_time(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint32_t block,
-                                                const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], uint64_t *due_us, struct err *err)
+static enum segment_outcome read_exact_due_time(const struct executor *executor, const struct structure_ref *structure,
+                                                const struct dict *dict, uint32_t block,
+                                                const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES],
+                                                uint64_t *due_us, struct err *err)
 {
     uint64_t offset = structure->offset + dict_block_offset(dict, block);
-    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
-    if (outcome != SEGMENT_DONE || jobs_earliest_due_time(dict, copy, job_queue_started_us(executor->node, time), due_us))
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
+    if (outcome != SEGMENT_DONE ||
+        jobs_earliest_due_time(dict, copy, job_queue_started_us(executor->node, time), due_us))
         return outcome;
     dict_lookup_set_damaged(executor, offset, err);
     return SEGMENT_UNDONE;
 }
 
-enum segment_outcome job_queue_peek(const struct executor *executor, const struct structure_ref *structure, struct job_wakeup *wakeup, struct err *err)
+enum segment_outcome job_queue_peek(const struct executor *executor, const struct structure_ref *structure,
+                                    struct job_wakeup *wakeup, struct err *err)
 {
     uint8_t words[DUES_READ_MAX * JOB_DUE_BYTES], copy[DICT_BLOCK_BYTES];
     struct structure_time time = {0};
     struct dict dict = {0};
     uint32_t blocks_read = 0;
-    *wakeup = (struct job_wakeup){.page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(structure))};
+    *wakeup = (struct job_wakeup){.page_writes =
+                                      segment_page_writes(executor->node->segment, job_queue_header_offset(structure))};
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, structure, &time);
@@ -374,8 +409,8 @@ enum segment_outcome job_queue_peek(const struct executor *executor, const struc
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && !job_wakeup_is_due(wakeup); block++) {
         uint32_t count = dict.used - block < DUES_READ_MAX ? dict.used - block : DUES_READ_MAX;
         if (block % DUES_READ_MAX == 0)
-            outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block), count * JOB_DUE_BYTES, words,
-                                   executor->may_sleep);
+            outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block),
+                                   count * JOB_DUE_BYTES, words, executor->may_sleep);
         uint64_t due_us = outcome == SEGMENT_DONE ? le64_get(words + block % DUES_READ_MAX * JOB_DUE_BYTES) : 0;
         if (due_us != 0 && due_us <= time.now_us && ++blocks_read > STEP_INLINE_ATTEMPTS && !executor->may_sleep)
             return SEGMENT_BUSY;
@@ -397,7 +432,8 @@ static enum segment_outcome tidy_block(struct job_context *context)
     struct segment_items items = {.step = &step};
     struct lane_view view;
     step.run = run_tidy;
-    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     return outcome == SEGMENT_UNDONE && context->lookup.err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }
 
@@ -416,7 +452,9 @@ static enum segment_outcome attempt_step(void *arg, enum step_retry *retry)
         txn->wakeup.due_us = next_us == 0 || (others_us != 0 && others_us < next_us) ? others_us : next_us;
     }
     txn->must_wait = outcome == SEGMENT_UNDONE && has_no_job;
-    *retry = context->lookup.moved ? STEP_RETRY_LOOKUP : context->lookup.is_full || context->needs_tidying ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
+    *retry = context->lookup.moved                               ? STEP_RETRY_LOOKUP
+             : context->lookup.is_full || context->needs_tidying ? STEP_RETRY_CLEANUP
+                                                                 : STEP_RETRY_NO;
     return outcome;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The executor first looks up the blocks of all steps. With these locked, it evaluates the steps in order. If several steps use one block, the later ones
- *  see a copy with the earlier changes. All changes are stored together at the end. */
+/** The executor first looks up the blocks of all steps. With these locked, it evaluates the steps in order. If several
+ *  steps use one block, the later ones see a copy with the earlier changes. All changes are stored together at the
+ *  end. */
 #include "server/structures/multi_step.h"
 
 #include <stdlib.h>
@@ -15,12 +16,17 @@
 
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 #define SPANS_OF_STEP 4u
-#define STORES_OF_STEP (DICT_STORES_MAX + 3) /* A step on a job may also write a link to its details, a due time and the queue's header. */
-#define SPANS_OF_KEY 6u                      /* A step with a job's key has two more blocks, each with a slot and a due time. */
-_Static_assert(SPANS_OF_STEP + SPANS_OF_KEY <= STORES_OF_STEP + MULTI_STEP_ITEMS_OF_KEY, "there are no more spans than stores");
-_Static_assert(DICT_STORES_MAX + 1 <= MULTI_STEP_ITEMS_OF_KEY && MULTI_STEP_MAX * MULTI_STEP_ITEMS_OF_KEY <= MULTI_STEP_ITEMS_MAX, "each step may have a key");
+/* A step on a job may also write a link to its details, a due time and the queue's header. */
+#define STORES_OF_STEP (DICT_STORES_MAX + 3)
+#define SPANS_OF_KEY 6u /* A step with a job's key has two more blocks, each with a slot and a due time. */
+_Static_assert(SPANS_OF_STEP + SPANS_OF_KEY <= STORES_OF_STEP + MULTI_STEP_ITEMS_OF_KEY,
+               "there are no more spans than stores");
+_Static_assert(DICT_STORES_MAX + 1 <= MULTI_STEP_ITEMS_OF_KEY &&
+                   MULTI_STEP_MAX * MULTI_STEP_ITEMS_OF_KEY <= MULTI_STEP_ITEMS_MAX,
+               "each step may have a key");
 _Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
-_Static_assert(MULTI_STEP_MAX * STORES_OF_STEP + MULTI_STEP_ITEMS_MAX <= MULTI_RANGES_MAX, "all stores fit into a redo record");
+_Static_assert(MULTI_STEP_MAX *STORES_OF_STEP + MULTI_STEP_ITEMS_MAX <= MULTI_RANGES_MAX,
+               "all stores fit into a redo record");
 _Static_assert(2 * MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all steps and their keys");
 
 /** A region that the transaction's steps use. */
@@ -28,11 +34,11 @@ struct region_state {
     const struct structure_ref *structure;
     struct jobs_header header; /* For a queue: its header after the steps so far. */
     bool is_queue, is_log, has_header;
-    bool stores_time;      /* A step may store a time here. */
+    bool stores_time; /* A step may store a time here. */
     struct structure_time time;
-    uint64_t last;         /* Number of the newest job, including those that this transaction may put. */
-    uint64_t found_last;   /* Number of the newest job when the blocks were looked up. */
-    bool is_outnumbered;   /* Another transaction has put a job since then, so the numbers chosen here are in use. */
+    uint64_t last;       /* Number of the newest job, including those that this transaction may put. */
+    uint64_t found_last; /* Number of the newest job when the blocks were looked up. */
+    bool is_outnumbered; /* Another transaction has put a job since then, so the numbers chosen here are in use. */
 };
 
 /** A block that the transaction's steps use. */
@@ -81,19 +87,19 @@ struct txn_context {
     const struct executor *executor;
     struct step_txn *txn;
     struct err *err;
-    struct step_state *state;       /* This array and the next have one element per step. */
+    struct step_state *state; /* This array and the next have one element per step. */
     struct region_state *region;
-    struct access *access;          /* The accesses of all steps, in order. The next two arrays have one element per access. */
+    struct access *access; /* The accesses of all steps, in order. The next two arrays have one element per access. */
     struct block_state *block;
     uint8_t **copy;
     uint32_t access_count, region_count, block_count, copy_count;
-    uint64_t *sum;         /* The new value of each add item. */
+    uint64_t *sum; /* The new value of each add item. */
     struct step_span *span;
     struct step_span *held_span; /* Spans that stay locked after a prepare (see struct step_arrays). */
     struct step_store *store;
     uint32_t span_count, held_count, store_count;
-    bool moved;            /* A lookup is out of date and must be repeated. */
-    struct access *full;   /* The access that found its block full, or NULL. */
+    bool moved;          /* A lookup is out of date and must be repeated. */
+    struct access *full; /* The access that found its block full, or NULL. */
 };
 
 static bool is_job(const struct step_state *state)
@@ -133,14 +139,18 @@ static struct region_state *find_region(struct txn_context *context, const struc
 }
 
 /** Returns the state of the lookup's block, adding it if it is new. Returns NULL if memory runs out. */
-static struct block_state *block_of(struct txn_context *context, const struct step_state *state, const struct dict_lookup *lookup)
+static struct block_state *block_of(struct txn_context *context, const struct step_state *state,
+                                    const struct dict_lookup *lookup)
 {
-    uint64_t region_offset = lookup->structure->offset, offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
+    uint64_t region_offset = lookup->structure->offset,
+             offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
     struct block_state *block = context->block, *end = block + context->block_count;
     while (block < end && block->offset != offset)
         block++;
     if (block == end) {
-        *block = (struct block_state){.region = state->region, .offset = offset, .due_at = region_offset + dict_due_offset(&lookup->dict, lookup->block)};
+        *block = (struct block_state){.region = state->region,
+                                      .offset = offset,
+                                      .due_at = region_offset + dict_due_offset(&lookup->dict, lookup->block)};
         context->block_count++;
     }
     if (++block->steps != 2)
@@ -152,7 +162,8 @@ static struct block_state *block_of(struct txn_context *context, const struct st
 }
 
 /** Records that the step uses the block that an access has looked up. */
-static enum segment_outcome use_block(struct txn_context *context, const struct step_state *state, struct access *access)
+static enum segment_outcome use_block(struct txn_context *context, const struct step_state *state,
+                                      struct access *access)
 {
     access->block = block_of(context, state, &access->lookup);
     if (access->block)
@@ -161,13 +172,15 @@ static enum segment_outcome use_block(struct txn_context *context, const struct 
     return SEGMENT_UNDONE;
 }
 
-static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state, struct access *access)
+static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state,
+                                       struct access *access)
 {
     enum segment_outcome outcome = (is_in_log(access) ? event_log_find : dict_lookup_find)(&access->lookup);
     return outcome == SEGMENT_DONE ? use_block(context, state, access) : outcome;
 }
 
-static enum segment_outcome find_job_block(struct txn_context *context, const struct step_state *state, struct access *access, uint64_t number)
+static enum segment_outcome find_job_block(struct txn_context *context, const struct step_state *state,
+                                           struct access *access, uint64_t number)
 {
     access->number = number;
     jobs_encode_key(number, access->key);
@@ -177,17 +190,19 @@ static enum segment_outcome find_job_block(struct txn_context *context, const st
 static bool puts_same_key(const struct step_state *earlier, const struct step_state *state)
 {
     const struct job_details *one = &earlier->step->job.details, *other = &state->step->job.details;
-    return earlier->region == state->region && earlier->step->job.kind == JOB_PUT && one->key_bytes == other->key_bytes &&
-           memcmp(one->key, other->key, one->key_bytes) == 0;
+    return earlier->region == state->region && earlier->step->job.kind == JOB_PUT &&
+           one->key_bytes == other->key_bytes && memcmp(one->key, other->key, one->key_bytes) == 0;
 }
 
-/** Looks up the blocks of a key's record and of the job that it names. The step also uses the block of any job that an earlier step puts with the key. */
+/** Looks up the blocks of a key's record and of the job that it names. The step also uses the block of any job that an
+ *  earlier step puts with the key. */
 static enum segment_outcome find_key_blocks(struct txn_context *context, struct step_state *state)
 {
     const struct job_details *details = &state->step->job.details;
     struct access *holder = &state->access[ACCESS_HOLDER];
     holder->block = NULL;
-    enum segment_outcome outcome = job_lookup_key(context->executor, &state->step->structure, details->key, details->key_bytes, &holder->number, context->err);
+    enum segment_outcome outcome = job_lookup_key(context->executor, &state->step->structure, details->key,
+                                                  details->key_bytes, &holder->number, context->err);
     if (outcome == SEGMENT_DONE && holder->number != 0)
         outcome = find_job_block(context, state, holder, holder->number);
     for (const struct step_state *earlier = context->state; outcome == SEGMENT_DONE && earlier < state; earlier++)
@@ -205,7 +220,8 @@ static enum segment_outcome find_step_blocks(struct txn_context *context, struct
     enum segment_outcome outcome = has_key ? find_key_blocks(context, state) : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE || (has_key && job->kind == JOB_CANCEL))
         return outcome;
-    return find_job_block(context, state, state->access, job->kind == JOB_PUT && !job->number ? ++state->region->last : job->number);
+    return find_job_block(context, state, state->access,
+                          job->kind == JOB_PUT && !job->number ? ++state->region->last : job->number);
 }
 
 /** Looks up the blocks of all steps. */
@@ -219,7 +235,8 @@ static enum segment_outcome find_blocks(void *arg)
         struct region_state *region = &context->region[i];
         struct jobs_header header = {0};
         if (region->is_queue)
-            outcome = segment_read(executor->node->segment, job_queue_header_offset(region->structure), sizeof header, (uint8_t *)&header, executor->may_sleep);
+            outcome = segment_read(executor->node->segment, job_queue_header_offset(region->structure), sizeof header,
+                                   (uint8_t *)&header, executor->may_sleep);
         region->last = region->found_last = header.last;
     }
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < context->txn->step_count; i++)
@@ -237,11 +254,14 @@ static void collect_spans(struct txn_context *context)
 {
     const struct step_txn *txn = context->txn;
     context->span_count = 0;
-    for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        add_span(context, region->structure->offset, region->is_log ? DICT_HEADER_BYTES : HEADER_BYTES, region->is_queue);
+    for (const struct region_state *region = context->region; region < context->region + context->region_count;
+         region++)
+        add_span(context, region->structure->offset, region->is_log ? DICT_HEADER_BYTES : HEADER_BYTES,
+                 region->is_queue);
     for (const struct access *access = context->access; access < context->access + context->access_count; access++)
         if (access->block && !is_in_log(access))
-            add_span(context, access->lookup.structure->offset + dict_slot_offset(access->lookup.slot), DICT_WORD_BYTES, false);
+            add_span(context, access->lookup.structure->offset + dict_slot_offset(access->lookup.slot), DICT_WORD_BYTES,
+                     false);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
@@ -288,7 +308,8 @@ static void add_store(struct txn_context *context, uint64_t offset, uint64_t len
     context->store[context->store_count++] = (struct step_store){offset, length, data};
 }
 
-/** Evaluates the reads, writes and adds. Copies what reads and adds find into the answer, and returns the end of these bytes. */
+/** Evaluates the reads, writes and adds. Copies what reads and adds find into the answer, and returns the end of these
+ *  bytes. */
 static uint8_t *eval_items(struct txn_context *context, const uint8_t *bytes)
 {
     const struct step_txn *txn = context->txn;
@@ -328,11 +349,13 @@ static uint32_t used_bytes(const struct access *access, const uint8_t *block)
     struct events_block_header events;
     if (is_in_log(access))
         return events_parse_header(block, &events) ? events.end : DICT_BLOCK_BYTES;
-    return dict_parse_counts(&access->lookup.dict, block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
+    /* Damage is reported later. */
+    return dict_parse_counts(&access->lookup.dict, block, &counts) ? counts.end : DICT_BLOCK_BYTES;
 }
 
 /** Queues a step's writes to a block, and applies them to the block's private copy if it has one. */
-static void apply_stores(struct txn_context *context, struct access *access, const struct dict_block_write *stores, uint32_t count)
+static void apply_stores(struct txn_context *context, struct access *access, const struct dict_block_write *stores,
+                         uint32_t count)
 {
     struct block_state *block = access->block;
     if (count == 0)
@@ -347,27 +370,35 @@ static void apply_stores(struct txn_context *context, struct access *access, con
         if (block->copy && store->bytes > 0)
             memcpy(block->copy + store->at, store->data, store->bytes);
         if (store->bytes > 0)
-            add_store(context, block->offset + store->at, store->bytes, block->copy ? block->copy + store->at : store->data);
+            add_store(context, block->offset + store->at, store->bytes,
+                      block->copy ? block->copy + store->at : store->data);
     }
     access->added_bytes += block->copy ? used_bytes(access, block->copy) - end : 0;
 }
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
-static bool record_long_values(struct step *step, const struct dict_lookup *lookup, struct dict_value *value, const struct dict_long_ref *removed)
+static bool record_long_values(struct step *step, const struct dict_lookup *lookup, struct dict_value *value,
+                               const struct dict_long_ref *removed)
 {
-    return !lookup->dict.has_pieces || long_refs_record(&step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
+    return !lookup->dict.has_pieces ||
+           long_refs_record(&step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
 }
 
-/** Evaluates a queue step on the job of `access`, without encoding its result. Like the following functions, returns DICT_STALE_DUE_TIME if the step cannot
- *  proceed yet. */
-static enum dict_status change_job(struct txn_context *context, struct step_state *state, struct access *access, uint32_t *refusal)
+/** Evaluates a queue step on the job of `access`, without encoding its result. Like the following functions, returns
+ *  DICT_STALE_DUE_TIME if the step cannot proceed yet. */
+static enum dict_status change_job(struct txn_context *context, struct step_state *state, struct access *access,
+                                   uint32_t *refusal)
 {
     struct block_state *block = access->block;
     struct region_state *region = state->region;
     struct jobs_change *change = &state->change.job;
     struct job_step step = state->step->job;
-    const struct jobs_step_input view = {.dict = &access->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
-                                         .now_us = access->lookup.now_us, .started_us = job_queue_started_us(context->executor->node, &region->time),
+    const struct jobs_step_input view = {.dict = &access->lookup.dict,
+                                         .block = block->current,
+                                         .head = region->header,
+                                         .due_us = block->due_us,
+                                         .now_us = access->lookup.now_us,
+                                         .started_us = job_queue_started_us(context->executor->node, &region->time),
                                          .is_full = access->lookup.is_out_of_space};
     context->moved = step.kind == JOB_PUT && !step.number && region->is_outnumbered;
     if (context->moved)
@@ -385,7 +416,8 @@ static enum dict_status change_job(struct txn_context *context, struct step_stat
     return DICT_DONE;
 }
 
-static enum dict_status eval_job(struct txn_context *context, struct step_state *state, struct access *access, uint32_t *refusal)
+static enum dict_status eval_job(struct txn_context *context, struct step_state *state, struct access *access,
+                                 uint32_t *refusal)
 {
     enum dict_status status = change_job(context, state, access, refusal);
     if (status == DICT_DONE)
@@ -393,8 +425,8 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
     return status;
 }
 
-/** Returns an access to the job that a key's record names now: this step's own, or that of an earlier step that has put the job. Returns NULL if another
- *  transaction has changed the record since the lookup. */
+/** Returns an access to the job that a key's record names now: this step's own, or that of an earlier step that has put
+ *  the job. Returns NULL if another transaction has changed the record since the lookup. */
 static struct access *find_holder(const struct txn_context *context, const struct step_state *state, uint64_t number)
 {
     if (state->access[ACCESS_HOLDER].number == number)
@@ -405,8 +437,10 @@ static struct access *find_holder(const struct txn_context *context, const struc
     return NULL;
 }
 
-/** Evaluates a put with a key. `holder` is the access to the job that `record` names, or NULL. Sets *last to the access that a failure refers to. */
-static enum dict_status eval_unique_put(struct txn_context *context, struct step_state *state, const struct job_key_record *record, struct access *holder,
+/** Evaluates a put with a key. `holder` is the access to the job that `record` names, or NULL. Sets *last to the access
+ *  that a failure refers to. */
+static enum dict_status eval_unique_put(struct txn_context *context, struct step_state *state,
+                                        const struct job_key_record *record, struct access *holder,
                                         struct access **last, uint32_t *refusal)
 {
     const struct job_step *step = &state->step->job;
@@ -420,10 +454,12 @@ static enum dict_status eval_unique_put(struct txn_context *context, struct step
         return status;
     if (status == DICT_DONE)
         jobs_update_phase(&job, dict, now_us, job_queue_started_us(context->executor->node, &state->region->time));
-    const struct dict_step_result result = {.found = job_key_is_in_use(record, status == DICT_DONE && job.phase != JOB_FAILED, step->period_ms, now_us),
-                                            .retry_ms = step->period_ms ? job_period_end_ms(now_ms, step->period_ms) - now_ms : 0};
+    const struct dict_step_result result = {
+        .found = job_key_is_in_use(record, status == DICT_DONE && job.phase != JOB_FAILED, step->period_ms, now_us),
+        .retry_ms = step->period_ms ? job_period_end_ms(now_ms, step->period_ms) - now_ms : 0};
     state->step->refs.is_unused = result.found;
-    state->step->encode(state->step, &result, &(struct job){.number = result.found ? record->header.job : state->access->number});
+    state->step->encode(state->step, &result,
+                        &(struct job){.number = result.found ? record->header.job : state->access->number});
     if (result.found)
         return DICT_DONE;
     *last = state->access;
@@ -431,21 +467,23 @@ static enum dict_status eval_unique_put(struct txn_context *context, struct step
     if (status != DICT_DONE)
         return status;
     *last = key;
-    status = job_key_eval_assign(dict, key->block->current, step->details.key, step->details.key_bytes, state->access->number, step->period_ms, now_us,
-                                 state->key_change);
+    status = job_key_eval_assign(dict, key->block->current, step->details.key, step->details.key_bytes,
+                                 state->access->number, step->period_ms, now_us, state->key_change);
     if (status == DICT_DONE)
         apply_stores(context, key, state->key_change->store, state->key_change->store_count);
     return status;
 }
 
 /** Evaluates a put or a cancellation with a job's key. Sets *last to the access that a failure refers to. */
-static enum dict_status eval_job_with_key(struct txn_context *context, struct step_state *state, struct access **last, uint32_t *refusal)
+static enum dict_status eval_job_with_key(struct txn_context *context, struct step_state *state, struct access **last,
+                                          uint32_t *refusal)
 {
     const struct job_step *step = &state->step->job;
     struct access *key = &state->access[ACCESS_KEY];
     struct job_key_record record;
     *last = key;
-    if (job_key_get(&key->lookup.dict, key->block->current, step->details.key, step->details.key_bytes, &record) == DICT_DAMAGED)
+    if (job_key_get(&key->lookup.dict, key->block->current, step->details.key, step->details.key_bytes, &record) ==
+        DICT_DAMAGED)
         return DICT_DAMAGED;
     struct access *holder = record.header.job ? find_holder(context, state, record.header.job) : NULL;
     context->moved = record.header.job && !holder;
@@ -463,10 +501,11 @@ static enum dict_status eval_entry(struct txn_context *context, struct step_stat
     struct access *access = state->access;
     struct dict_step_result answer;
     state->step->dict.hash = access->lookup.hash;
-    enum dict_status status = dict_eval_step(access->block->current, access->lookup.dict.generation, &state->step->dict, access->lookup.now_us,
-                                             &state->change.dict, &answer);
+    enum dict_status status = dict_eval_step(access->block->current, access->lookup.dict.generation, &state->step->dict,
+                                             access->lookup.now_us, &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
-    if (status != DICT_DONE || !record_long_values(state->step, &access->lookup, answer.has_value ? &answer.value : NULL, &answer.released))
+    if (status != DICT_DONE ||
+        !record_long_values(state->step, &access->lookup, answer.has_value ? &answer.value : NULL, &answer.released))
         return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;
     state->step->encode(state->step, &answer, NULL);
     apply_stores(context, access, state->change.dict.store, state->change.dict.store_count);
@@ -476,9 +515,11 @@ static enum dict_status eval_entry(struct txn_context *context, struct step_stat
 static enum dict_status eval_append(struct txn_context *context, struct step_state *state)
 {
     struct events_change *change = &state->change.event;
-    enum dict_status status = events_append(state->access->block->current, &state->step->dict.value, state->access->lookup.now_us / 1000, change);
+    enum dict_status status = events_append(state->access->block->current, &state->step->dict.value,
+                                            state->access->lookup.now_us / 1000, change);
     if (status != DICT_DONE)
-        return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A refusal means that the current block is closed, which only damage can cause. */
+        /* A refusal means that the current block is closed, which only damage can cause. */
+        return status == DICT_REFUSED ? DICT_DAMAGED : status;
     state->step->encode(state->step, &(struct dict_step_result){.number = change->number}, NULL);
     apply_stores(context, state->access, change->store, EVENTS_STORES);
     return DICT_DONE;
@@ -496,7 +537,8 @@ static bool lookups_are_current(const struct step_state *state, const uint8_t *b
 }
 
 /** Evaluates one step. A new kind of structure needs a case here and in find_block(). */
-static enum step_result eval_step(struct txn_context *context, struct step_state *state, const uint8_t *bytes, uint32_t *refusal)
+static enum step_result eval_step(struct txn_context *context, struct step_state *state, const uint8_t *bytes,
+                                  uint32_t *refusal)
 {
     struct access *access = state->access;
     if (!lookups_are_current(state, bytes)) {
@@ -545,7 +587,8 @@ static int compare_offsets(const void *a, const void *b)
     return state < other ? -1 : state > other;
 }
 
-/** Merges overlapping stores of steps in the same block. Their data is in the block's private copy, so it is contiguous. */
+/** Merges overlapping stores of steps in the same block. Their data is in the block's private copy, so it is
+ *  contiguous. */
 static void merge_stores(struct txn_context *context)
 {
     struct step_store *last = context->store;
@@ -565,7 +608,8 @@ static void merge_stores(struct txn_context *context)
 static void finish_stores(struct txn_context *context)
 {
     merge_stores(context);
-    for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
+    for (const struct region_state *region = context->region; region < context->region + context->region_count;
+         region++)
         if (region->has_header)
             add_store(context, job_queue_header_offset(region->structure), sizeof region->header, &region->header);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++)
@@ -579,14 +623,16 @@ static void add_lock(struct txn_context *context, uint64_t offset, uint64_t leng
         context->held_span[context->held_count++] = (struct step_span){offset, length, write};
 }
 
-/** Lists the ranges that a prepared transaction locks until the decision. Blocks are locked entirely, because steps and reads use entire blocks. The table
- *  needs no lock: a slot cannot move without a write to its block. */
+/** Lists the ranges that a prepared transaction locks until the decision. Blocks are locked entirely, because steps and
+ *  reads use entire blocks. The table needs no lock: a slot cannot move without a write to its block. */
 static void collect_locks(struct txn_context *context)
 {
     const struct step_txn *txn = context->txn;
     context->held_count = 0;
-    for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        add_lock(context, job_queue_header_offset(region->structure), region->has_header ? sizeof region->header : 0, true);
+    for (const struct region_state *region = context->region; region < context->region + context->region_count;
+         region++)
+        add_lock(context, job_queue_header_offset(region->structure), region->has_header ? sizeof region->header : 0,
+                 true);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_lock(context, block->offset, DICT_BLOCK_BYTES, block->is_changed);
         add_lock(context, block->due_at, block->due_us != block->found_due_us ? sizeof block->due_us : 0, true);
@@ -600,7 +646,8 @@ static enum step_result run_transaction(struct segment_step *step, const uint8_t
     struct txn_context *context = step->arg;
     const struct step_txn *txn = context->txn;
     load_state(context, bytes);
-    for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
+    for (const struct region_state *region = context->region; region < context->region + context->region_count;
+         region++)
         if (structure_is_sealed(region->structure, bytes))
             return STEP_SEALED;
     if (!eval_compares(context, bytes, &step->refusal))
@@ -644,8 +691,11 @@ static enum segment_outcome attempt_steps(void *arg, enum step_retry *retry)
     struct txn_context *context = arg;
     struct step_txn *txn = context->txn;
     collect_spans(context);
-    struct segment_step step = {.span_count = context->span_count, .answer_bytes = txn->answer_bytes, .store_bytes = store_bytes(txn),
-                                .run = run_transaction, .arg = context};
+    struct segment_step step = {.span_count = context->span_count,
+                                .answer_bytes = txn->answer_bytes,
+                                .store_bytes = store_bytes(txn),
+                                .run = run_transaction,
+                                .arg = context};
     const struct step_arrays wide = {context->span, context->store, context->held_span};
     struct segment_items items = {.step = &step, .wide = &wide, .answer = txn->answer};
     context->moved = false;
@@ -717,7 +767,8 @@ static bool init_context(struct txn_context *context)
     uint32_t steps = txn->step_count, items = txn->item_count, keys = 0;
     for (uint32_t i = 0; i < steps; i++)
         keys += step_has_job_key(&txn->steps[i]);
-    uint32_t accesses = steps + keys * (ACCESSES_OF_KEY - 1), spans = steps * SPANS_OF_STEP + keys * SPANS_OF_KEY + items;
+    uint32_t accesses = steps + keys * (ACCESSES_OF_KEY - 1),
+             spans = steps * SPANS_OF_STEP + keys * SPANS_OF_KEY + items;
     context->state = arena_alloc(arena, steps * sizeof *context->state);
     context->region = arena_alloc(arena, steps * sizeof *context->region);
     context->access = arena_alloc(arena, accesses * sizeof *context->access);
@@ -726,9 +777,10 @@ static bool init_context(struct txn_context *context)
     context->sum = arena_alloc(arena, items * sizeof *context->sum);
     context->span = arena_alloc(arena, spans * sizeof *context->span);
     context->held_span = arena_alloc(arena, spans * sizeof *context->held_span);
-    context->store = arena_alloc(arena, (steps * STORES_OF_STEP + keys * MULTI_STEP_ITEMS_OF_KEY + items) * sizeof *context->store);
-    if (!context->state || !context->region || !context->access || !context->block || !context->copy || !context->sum || !context->span ||
-        !context->held_span || !context->store)
+    context->store =
+        arena_alloc(arena, (steps * STORES_OF_STEP + keys * MULTI_STEP_ITEMS_OF_KEY + items) * sizeof *context->store);
+    if (!context->state || !context->region || !context->access || !context->block || !context->copy || !context->sum ||
+        !context->span || !context->held_span || !context->store)
         return false;
     memset(context->copy, 0, accesses * sizeof *context->copy);
     for (uint32_t i = 0; i < steps; i++) {
@@ -743,15 +795,18 @@ static bool init_context(struct txn_context *context)
     return true;
 }
 
-/** Reads the clock of each region, so that all steps on a region see the same time. Entries of logs get the wall-clock time. */
+/** Reads the clock of each region, so that all steps on a region see the same time. Entries of logs get the wall-clock
+ *  time. */
 static enum segment_outcome read_clocks(struct txn_context *context)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
-    for (struct region_state *region = context->region; outcome == SEGMENT_DONE && region < context->region + context->region_count; region++) {
+    for (struct region_state *region = context->region;
+         outcome == SEGMENT_DONE && region < context->region + context->region_count; region++) {
         if (region->is_log)
             region->time.now_us = system_wall_us();
         else
-            outcome = structure_clock_read_for_change(context->executor, region->structure, region->stores_time, &region->time, context->err);
+            outcome = structure_clock_read_for_change(context->executor, region->structure, region->stores_time,
+                                                      &region->time, context->err);
     }
     for (struct step_state *state = context->state; state < context->state + context->txn->step_count; state++) {
         state->step->time = state->region->time;
@@ -771,5 +826,7 @@ enum segment_outcome multi_step_execute(const struct executor *executor, struct 
     enum segment_outcome outcome = read_clocks(&context);
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < txn->step_count; i++)
         outcome = dictionary_require_step_features(executor, &txn->steps[i].structure, &txn->steps[i].dict, err);
-    return outcome == SEGMENT_DONE ? step_retry_loop(executor, (struct step_callbacks){find_blocks, attempt_steps, free_space}, &context) : outcome;
+    return outcome == SEGMENT_DONE
+               ? step_retry_loop(executor, (struct step_callbacks){find_blocks, attempt_steps, free_space}, &context)
+               : outcome;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The requests OpenPart, DictGet, DictPeek and DictScan. Changes are in op_steps.c, batches in op_dict_batch.c, and JobScan is in op_jobs.c. */
+/** The requests OpenPart, DictGet, DictPeek and DictScan. Changes are in op_steps.c, batches in op_dict_batch.c, and
+ *  JobScan is in op_jobs.c. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -19,21 +20,27 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
 
-#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of matching entries. */
-#define SCAN_RUNS 4096u              /* Maximum runs of hash table slots that one DictScan visits. */
+#define SCAN_BYTES (48u << 10) /* A DictScan stops after this many bytes of matching entries. */
+#define SCAN_RUNS 4096u        /* Maximum runs of hash table slots that one DictScan visits. */
 
 /* ---- validation ---- */
 
 enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err)
 {
     if (!part || part->length == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the request has no part: it names the region of the dictionary, queue or log");
     enum mcomp_status code = node_check_range(node, part->address, part->length, err);
-    if (code == MCOMP_OK && part->length < DICT_CLOCK_END) /* The header and the clock are read before any other check of the length. */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", part->length);
+    /* The header and the clock are read before any other check of the length. */
+    if (code == MCOMP_OK && part->length < DICT_CLOCK_END)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more",
+                       part->length);
     if (code == MCOMP_OK && node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "dictionaries, queues and logs need server.max_message and segment_size of 256KiB or more, not %" PRIu64 " bytes", node->max_message);
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "dictionaries, queues and logs need server.max_message and segment_size of 256KiB or more, not %" PRIu64
+            " bytes",
+            node->max_message);
     return code;
 }
 
@@ -50,12 +57,15 @@ enum mcomp_status check_open_part(const struct node *node, const struct wire_req
     if ((open->dict != NULL) + (open->jobs != NULL) + (open->log != NULL) > 1)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "dict, jobs and log: a region holds one of them");
     if (open->jobs && open->jobs->attempts > JOBS_ATTEMPTS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "attempts %" PRIu32 ": use 1 to %u", open->jobs->attempts, JOBS_ATTEMPTS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "attempts %" PRIu32 ": use 1 to %u", open->jobs->attempts,
+                       JOBS_ATTEMPTS_MAX);
     if (open->dict && open->dict->parts > DICT_PARTS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", open->dict->parts, DICT_PARTS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u",
+                       open->dict->parts, DICT_PARTS_MAX);
     if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
-    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes) /* Legacy clients see extended regions as 1 byte. */
+    /* Legacy clients see extended regions as 1 byte. */
+    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     return dict_check_part(node, open->part, err);
 }
@@ -87,17 +97,19 @@ struct structure_ref structure_ref_from_part(const struct node *node, const Mcom
     return (struct structure_ref){.offset = part->address - node->base, .length = part->length, .id = part->id};
 }
 
-enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
-                            const struct err *err)
+enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request,
+                                            struct reply *reply, enum segment_outcome outcome, const struct err *err)
 {
-    return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text) : reply_defer(reply, outcome);
+    return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text)
+                                     : reply_defer(reply, outcome);
 }
 
-enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
-                               void *result)
+enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply,
+                                    Mcomp__V1__Response__ResultCase which, void *result)
 {
     struct err err;
-    enum segment_outcome outcome = long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(result), &err);
+    enum segment_outcome outcome =
+        long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(result), &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(node, request, reply, outcome, &err);
     const uint8_t *begin = reply->at;
@@ -106,8 +118,10 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
     return executed;
 }
 
-/** Checks the id again after blocks were read without their header. If the part was split meanwhile, keys may have been missing from them. */
-static enum segment_outcome check_still_there(const struct executor *executor, const struct structure_ref *structure, struct err *err)
+/** Checks the id again after blocks were read without their header. If the part was split meanwhile, keys may have been
+ *  missing from them. */
+static enum segment_outcome check_still_there(const struct executor *executor, const struct structure_ref *structure,
+                                              struct err *err)
 {
     struct dict dict;
     return dictionary_read_header(executor, structure, &dict, err);
@@ -115,21 +129,27 @@ static enum segment_outcome check_still_there(const struct executor *executor, c
 
 /* ---- OpenPart ---- */
 
-/** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
-static enum segment_outcome refuse_to_create(const struct executor *executor, const struct structure_ref *structure, struct err *err)
+/** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and
+ *  the client must look it up again. */
+static enum segment_outcome refuse_to_create(const struct executor *executor, const struct structure_ref *structure,
+                                             struct err *err)
 {
     uint64_t magic, address = executor->node->base + structure->offset;
-    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof magic, &magic, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, structure->offset, sizeof magic, &magic, executor->may_sleep);
     if (outcome == SEGMENT_DONE && magic == 0)
-        (void)err_set(err, MCOMP_PERMISSION_DENIED, "the region is empty, and creating a dictionary, queue or log there takes  write = \"0x%" PRIx64
-                      "..0x%" PRIx64 "\"  in the user's section", address, address + structure->length);
+        (void)err_set(err, MCOMP_PERMISSION_DENIED,
+                      "the region is empty, and creating a dictionary, queue or log there takes  write = \"0x%" PRIx64
+                      "..0x%" PRIx64 "\"  in the user's section",
+                      address, address + structure->length);
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
-/** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to write. */
-static enum segment_outcome open_or_create(const struct executor *executor, const struct structure_ref *structure, const Mcomp__V1__OpenPart *open,
-                                           bool may_create,
-                                    struct dict *dict, struct err *err)
+/** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to
+ *  write. */
+static enum segment_outcome open_or_create(const struct executor *executor, const struct structure_ref *structure,
+                                           const Mcomp__V1__OpenPart *open, bool may_create, struct dict *dict,
+                                           struct err *err)
 {
     enum segment_outcome outcome = dictionary_read_header(executor, structure, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
@@ -139,17 +159,21 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     struct dict_options options = {0};
     if (open->dict)
-        options = (struct dict_options){.cache = open->dict->cache, .parts = open->dict->parts, .range = {open->dict->hash_first, open->dict->hash_last}};
+        options = (struct dict_options){.cache = open->dict->cache,
+                                        .parts = open->dict->parts,
+                                        .range = {open->dict->hash_first, open->dict->hash_last}};
     outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, open->expected_bytes, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
 }
 
-/** Replaces the NOT_FOUND in *err with ABORTED if the region is a tombstone. The client then looks the name up again, instead of giving up or creating an
- *  empty structure. */
-static enum segment_outcome report_tombstone(const struct executor *executor, const struct structure_ref *structure, struct err *err)
+/** Replaces the NOT_FOUND in *err with ABORTED if the region is a tombstone. The client then looks the name up again,
+ *  instead of giving up or creating an empty structure. */
+static enum segment_outcome report_tombstone(const struct executor *executor, const struct structure_ref *structure,
+                                             struct err *err)
 {
     uint8_t header[DICT_HEADER_BYTES];
-    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
     if (outcome == SEGMENT_DONE && dict_is_tombstone(header)) {
         segment_renew_region_epoch(executor->node->segment);
         (void)err_set(err, MCOMP_ABORTED, "the structure has migrated: look its name up again");
@@ -157,41 +181,58 @@ static enum segment_outcome report_tombstone(const struct executor *executor, co
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
-/** Handles OpenPart.min_bytes: waits for the migration thread's verdict. wait.until_ns keeps the time of the first attempt. */
-static enum execute_result request_length(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct dict *dict)
+/** Handles OpenPart.min_bytes: waits for the migration thread's verdict. wait.until_ns keeps the time of the first
+ *  attempt. */
+static enum execute_result request_length(const struct executor *executor, const struct wire_request *request,
+                                          struct reply *reply, const struct dict *dict)
 {
     const struct node *node = executor->node;
     const Mcomp__V1__OpenPart *open = request->full->open_part;
     const struct rights *rights = reply->caller->held_rights;
-    const struct space_demand demand = {.id = dict->id, .offset = open->part->address - node->base, .length = open->part->length, .need = SPACE_REQUESTED,
-                                        .min_bytes = open->min_bytes, .ignores_quotas = rights && !rights->user};
+    const struct space_demand demand = {.id = dict->id,
+                                        .offset = open->part->address - node->base,
+                                        .length = open->part->length,
+                                        .need = SPACE_REQUESTED,
+                                        .min_bytes = open->min_bytes,
+                                        .ignores_quotas = rights && !rights->user};
     uint64_t notifications = waiting_migration_notifications(node->waiting), now_ns = clock_mono_ns();
     uint64_t since_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns;
     struct err err;
     if (!reply->caller->may_create)
-        return reply_fail(node, request, reply, MCOMP_PERMISSION_DENIED, "making a dictionary, queue or log longer takes the right to write its region");
+        return reply_fail(node, request, reply, MCOMP_PERMISSION_DENIED,
+                          "making a dictionary, queue or log longer takes the right to write its region");
     enum space_verdict verdict = migration_demand_space(node->migration, &demand, since_ns, &err);
     if (verdict == SPACE_CHANGED)
-        return reply_fail(node, request, reply, MCOMP_NOT_FOUND, "the region is longer by now: look its name up, and open it again");
+        return reply_fail(node, request, reply, MCOMP_NOT_FOUND,
+                          "the region is longer by now: look its name up, and open it again");
     if (verdict == SPACE_REFUSED)
         return reply_fail(node, request, reply, err.code, err.text);
-    reply->wait = (struct wait_condition){.kind = WAIT_MIGRATION, .page_writes = notifications, .until_ns = since_ns, .due_ns = now_ns + WAIT_MIGRATION_NS};
+    reply->wait = (struct wait_condition){.kind = WAIT_MIGRATION,
+                                          .page_writes = notifications,
+                                          .until_ns = since_ns,
+                                          .due_ns = now_ns + WAIT_MIGRATION_NS};
     return EXECUTED_WAIT;
 }
 
-enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request,
+                                  struct reply *reply)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
     struct structure_ref structure = structure_ref_from_part(executor->node, open->part);
     struct dict dict = {0};
     struct err err;
-    structure.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
+    structure.kind = open->dict   ? DICTIONARY_PLAIN
+                     : open->jobs ? DICTIONARY_QUEUE
+                     : open->log  ? DICTIONARY_LOG
+                                  : DICTIONARY_ANY;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
     /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_PERMISSION_DENIED && reply->caller->has_patterns)
-        (void)err_set(&err, err.code, "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
+        (void)err_set(
+            &err, err.code,
+            "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
@@ -200,11 +241,13 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
         return request_length(executor, request, reply, &dict);
     if (open->dict && dict.cache != (bool)open->dict->cache)
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION,
-                          dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
+                          dict.cache ? "this is a cache: open it as one"
+                                     : "this is a dictionary, and no cache: open it as one");
     struct structure_usage usage = {0};
     structure.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
-    outcome = dict.is_log ? event_log_usage(executor, &structure, &usage, &err) : open->count ? structure_count(executor, &structure, &dict, &usage, &err) :
-        SEGMENT_DONE;
+    outcome = dict.is_log   ? event_log_usage(executor, &structure, &usage, &err)
+              : open->count ? structure_count(executor, &structure, &dict, &usage, &err)
+                            : SEGMENT_DONE;
     structure.id = dict.id;
     if (outcome == SEGMENT_DONE && open->count && !dict.is_log)
         outcome = check_still_there(executor, &structure, &err);
@@ -225,17 +268,21 @@ uint64_t dict_get_reply_size(const struct wire_request *request)
 }
 
 /** Loads a long value and enlarges the reply for it. Returns BUSY if that requires a worker. */
-static __attribute__((noinline)) enum segment_outcome load_long_value(const struct executor *executor, const struct structure_ref *structure,
-                                                                      const Mcomp__V1__DictGet *get,
-                                                                      struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
+static __attribute__((noinline)) enum segment_outcome load_long_value(
+    const struct executor *executor, const struct structure_ref *structure, const Mcomp__V1__DictGet *get,
+    struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
 {
     if (!executor->may_sleep && long_value_ref(&value->entry.value).bytes > executor->node->inline_max)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = long_value_fetch(executor, structure, get->key.data, (uint32_t)get->key.len, value, found, err);
-    return outcome == SEGMENT_DONE && *found ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
+    enum segment_outcome outcome =
+        long_value_fetch(executor, structure, get->key.data, (uint32_t)get->key.len, value, found, err);
+    return outcome == SEGMENT_DONE && *found
+               ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err)
+               : outcome;
 }
 
-enum execute_result run_dict_get(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_get(const struct executor *executor, const struct wire_request *request,
+                                 struct reply *reply)
 {
     const struct node *node = executor->node;
     const Mcomp__V1__DictGet *get = request->full->dict_get;
@@ -243,7 +290,8 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
     struct dictionary_value value;
     struct err err;
     bool found = false;
-    enum segment_outcome outcome = dictionary_get(executor, &structure, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
+    enum segment_outcome outcome =
+        dictionary_get(executor, &structure, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
     if (outcome == SEGMENT_DONE && found && dict_value_is_long(&value.entry.value))
         outcome = load_long_value(executor, &structure, get, reply, &value, &found, &err);
     if (outcome != SEGMENT_DONE)
@@ -253,25 +301,30 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
     const uint8_t *begin = reply->at;
     if (found)
         entry_message_init(&message, &value.entry, value.time.now_us, value.time.wall_offset_us);
-    enum execute_result executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
+    enum execute_result executed =
+        reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
 }
 
 /* ---- DictPeek ---- */
 
-enum execute_result run_dict_peek(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_peek(const struct executor *executor, const struct wire_request *request,
+                                  struct reply *reply)
 {
     const Mcomp__V1__DictPeek *peek = request->full->dict_peek;
     const Mcomp__V1__DictAllow *allow = peek->allow;
     const struct structure_ref structure = structure_ref_from_part(executor->node, peek->part);
-    const struct dict_step step = {.kind = peek->strict ? DICT_ALLOW_STRICT : DICT_ALLOW, .count = allow->count, .limit = allow->limit,
+    const struct dict_step step = {.kind = peek->strict ? DICT_ALLOW_STRICT : DICT_ALLOW,
+                                   .count = allow->count,
+                                   .limit = allow->limit,
                                    .period_ms = allow->period_ms};
     struct dictionary_value value;
     struct dict_step_result decision;
     struct err err;
     bool found = false;
-    enum segment_outcome outcome = dictionary_get(executor, &structure, allow->key.data, (uint32_t)allow->key.len, &value, &found, &err);
+    enum segment_outcome outcome =
+        dictionary_get(executor, &structure, allow->key.data, (uint32_t)allow->key.len, &value, &found, &err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, &structure, &value.time);
     if (outcome != SEGMENT_DONE)
@@ -301,18 +354,21 @@ static void visit_if_in_run(void *arg, uint64_t hash, const struct dict_entry *e
     struct run_visitor *visitor = arg;
     uint32_t slot = dict_slot(&visitor->run->dict, hash);
     /* Entries of other slots are visited with their own run. */
-    if (slot < visitor->run->slot || slot >= visitor->run->until || dict_scan_position(&visitor->run->dict, hash) < visitor->position ||
+    if (slot < visitor->run->slot || slot >= visitor->run->until ||
+        dict_scan_position(&visitor->run->dict, hash) < visitor->position ||
         !dict_entry_has_prefix(entry, visitor->options->prefix, visitor->options->prefix_bytes))
         return;
     visitor->bytes += DICT_ENTRY_HEADER_BYTES + entry->key_bytes + entry->value.bytes;
     visitor->no_memory |= !visitor->visit(visitor->arg, entry);
 }
 
-enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
-                               const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err)
+enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms,
+                               uint64_t *from, const struct dict_scan_options *options, dict_visit_entry *visit,
+                               void *arg, struct err *err)
 {
     struct dictionary_run run = {0};
-    struct run_visitor visitor = {.run = &run, .options = options, .position = dict_swap_cursor(*from), .visit = visit, .arg = arg};
+    struct run_visitor visitor = {
+        .run = &run, .options = options, .position = dict_swap_cursor(*from), .visit = visit, .arg = arg};
     uint64_t bytes = 0;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &run.dict, err);
     if (outcome == SEGMENT_DONE && dict_slot_of_position(&run.dict, visitor.position) >= run.dict.slots) {
@@ -383,17 +439,20 @@ static bool add_entry(void *arg, const struct dict_entry *entry)
     return dict_list_add(context->arena, &context->list, &message->entry);
 }
 
-enum execute_result run_dict_scan(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_scan(const struct executor *executor, const struct wire_request *request,
+                                  struct reply *reply)
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
     const struct structure_ref structure = structure_ref_from_part(executor->node, scan->part);
-    const struct dict_scan_options options = {.only_keys = scan->only_keys, .prefix = scan->prefix.data, .prefix_bytes = scan->prefix.len};
+    const struct dict_scan_options options = {
+        .only_keys = scan->only_keys, .prefix = scan->prefix.data, .prefix_bytes = scan->prefix.len};
     struct scan_context context = {.arena = executor->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
     enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
-        outcome = dict_scan(executor, &structure, context.time.now_us / 1000, &next, &options, add_entry, &context, &err);
+        outcome =
+            dict_scan(executor, &structure, context.time.now_us / 1000, &next, &options, add_entry, &context, &err);
     if (outcome == SEGMENT_DONE)
         outcome = check_still_there(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The requests DictGetMany, DictPutMany and DictRemoveMany.
  *
- *  A batch that cannot go on after its first key replies with what it has done, and the client sends the rest again. So only a batch that has changed nothing
- *  ever waits, fails or goes to a worker. */
+ *  A batch that cannot go on after its first key replies with what it has done, and the client sends the rest again. So
+ *  only a batch that has changed nothing ever waits, fails or goes to a worker. */
 #include "base/clock.h"
 #include "base/spin.h"
 #include "net/wire/key.h"
@@ -12,11 +12,12 @@
 #include "server/structures/long_value/long_value_step.h"
 
 #define GET_REPLY_BYTES (32u << 10) /* Initial size of the reply buffer on a worker. */
-#define INLINE_CHANGES_MAX 256u     /* Longer batches go to a worker, because each change may have to rewrite a block. */
+#define INLINE_CHANGES_MAX 256u /* Longer batches go to a worker, because each change may have to rewrite a block. */
 
 /* ---- validation ---- */
 
-static enum mcomp_status check_batch(const struct node *node, const Mcomp__V1__Part *part, size_t count, struct err *err)
+static enum mcomp_status check_batch(const struct node *node, const Mcomp__V1__Part *part, size_t count,
+                                     struct err *err)
 {
     enum mcomp_status code = dict_check_part(node, part, err);
     if (code == MCOMP_OK && (count == 0 || count > WIRE_BATCH_KEYS_MAX))
@@ -24,7 +25,8 @@ static enum mcomp_status check_batch(const struct node *node, const Mcomp__V1__P
     return code;
 }
 
-static enum mcomp_status check_keys(const struct node *node, const Mcomp__V1__Part *part, const ProtobufCBinaryData *keys, size_t count, struct err *err)
+static enum mcomp_status check_keys(const struct node *node, const Mcomp__V1__Part *part,
+                                    const ProtobufCBinaryData *keys, size_t count, struct err *err)
 {
     enum mcomp_status code = check_batch(node, part, count, err);
     for (size_t i = 0; code == MCOMP_OK && i < count; i++)
@@ -51,11 +53,13 @@ enum mcomp_status check_dict_put_many(const struct node *node, const struct wire
     struct dict_step step;
     enum mcomp_status code = check_batch(node, put->part, put->n_items, err);
     for (size_t i = 0; code == MCOMP_OK && i < put->n_items; i++) {
-        if (dict_check_key(&put->items[i]->key, err) != MCOMP_OK || dict_parse_value(put->items[i]->value, UINT32_MAX, &step.value, err) != MCOMP_OK)
+        if (dict_check_key(&put->items[i]->key, err) != MCOMP_OK ||
+            dict_parse_value(put->items[i]->value, UINT32_MAX, &step.value, err) != MCOMP_OK)
             return err_wrap(err, err->code, "item %zu", i);
         if (step.value.bytes > DICT_VALUE_BYTES_MAX)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "item %zu has a value of %u bytes: a batch takes up to %u. Store it with dict_put", i, step.value.bytes,
-                           DICT_VALUE_BYTES_MAX);
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "item %zu has a value of %u bytes: a batch takes up to %u. Store it with dict_put", i,
+                           step.value.bytes, DICT_VALUE_BYTES_MAX);
     }
     return code == MCOMP_OK ? dict_parse_expiry(put->expire_ms, &step, err) : code;
 }
@@ -86,8 +90,9 @@ struct batch_cursor {
     struct dict_batch_key window[DICT_BATCH_WINDOW];
 };
 
-static enum segment_outcome begin_batch(struct batch_cursor *cursor, const struct executor *executor, const struct wire_request *request,
-                                        const Mcomp__V1__Part *part, struct err *err)
+static enum segment_outcome begin_batch(struct batch_cursor *cursor, const struct executor *executor,
+                                        const struct wire_request *request, const Mcomp__V1__Part *part,
+                                        struct err *err)
 {
     const struct structure_ref structure = structure_ref_from_part(executor->node, part);
     cursor->request = request;
@@ -99,7 +104,8 @@ static enum segment_outcome begin_batch(struct batch_cursor *cursor, const struc
 static inline const struct dict_batch_key *next_key(struct batch_cursor *cursor, size_t index)
 {
     if (index % DICT_BATCH_WINDOW == 0) {
-        uint32_t count = cursor->count - index < DICT_BATCH_WINDOW ? (uint32_t)(cursor->count - index) : DICT_BATCH_WINDOW;
+        uint32_t count =
+            cursor->count - index < DICT_BATCH_WINDOW ? (uint32_t)(cursor->count - index) : DICT_BATCH_WINDOW;
         for (uint32_t i = 0; i < count; i++) {
             const ProtobufCBinaryData *key = key_at(cursor->request, index + i);
             cursor->window[i] = (struct dict_batch_key){.data = key->data, .bytes = (uint32_t)key->len};
@@ -119,16 +125,19 @@ uint64_t dict_get_many_reply_size(const struct wire_request *request UNUSED)
 /** The reply to a DictGetMany. It starts at reply->at. */
 struct get_reply {
     struct reply *reply;
-    size_t bytes;      /* Length so far. */
+    size_t bytes; /* Length so far. */
     size_t entries;
     bool is_full;      /* The last key was left out, because the reply would have exceeded max_message. */
     uint64_t position; /* Journal position of the last change to anything that was read. */
 };
 
-/** Makes space in the reply for a value of this length, or sets is_full. The first entry always fits. Returns BUSY if that needs a worker. */
-static inline enum segment_outcome reserve_entry(const struct executor *executor, struct get_reply *out, uint32_t value_bytes, struct err *err)
+/** Makes space in the reply for a value of this length, or sets is_full. The first entry always fits. Returns BUSY if
+ *  that needs a worker. */
+static inline enum segment_outcome reserve_entry(const struct executor *executor, struct get_reply *out,
+                                                 uint32_t value_bytes, struct err *err)
 {
-    uint64_t needed = out->bytes + WIRE_ENTRY_EXTRA_BYTES + value_bytes + WIRE_HEADER_BYTES, limit = executor->node->max_message;
+    uint64_t needed = out->bytes + WIRE_ENTRY_EXTRA_BYTES + value_bytes + WIRE_HEADER_BYTES,
+             limit = executor->node->max_message;
     out->is_full = needed > limit && out->entries > 0;
     if (out->is_full || needed <= (uint64_t)(out->reply->limit - out->reply->at))
         return SEGMENT_DONE;
@@ -137,8 +146,11 @@ static inline enum segment_outcome reserve_entry(const struct executor *executor
 }
 
 /** Loads a long value, unless the reply is full. The entry may have changed afterwards. */
-static __attribute__((noinline)) enum segment_outcome load_long_value(const struct dict_batch *batch, const struct dict_batch_key *key, struct get_reply *out,
-                                                                      struct dictionary_value *value, bool *found, struct err *err)
+static __attribute__((noinline)) enum segment_outcome load_long_value(const struct dict_batch *batch,
+                                                                      const struct dict_batch_key *key,
+                                                                      struct get_reply *out,
+                                                                      struct dictionary_value *value, bool *found,
+                                                                      struct err *err)
 {
     const struct executor *executor = batch->executor;
     uint64_t total = out->bytes + long_value_ref(&value->entry.value).bytes;
@@ -153,8 +165,8 @@ static __attribute__((noinline)) enum segment_outcome load_long_value(const stru
 static inline uint8_t *put_entry(uint8_t *out, const struct dictionary_value *value)
 {
     const struct dict_entry *entry = &value->entry;
-    struct wire_dict_entry found = {(enum wire_value_type)entry->value.type, entry->value.bytes, entry->value.data, entry->version,
-                                    dict_entry_left_ms(entry, value->time.now_us)};
+    struct wire_dict_entry found = {(enum wire_value_type)entry->value.type, entry->value.bytes, entry->value.data,
+                                    entry->version, dict_entry_left_ms(entry, value->time.now_us)};
     uint8_t until_us[DICT_NUMBER_BYTES];
     if (entry->value.type == DICT_LIMIT) { /* Clients get a limiter's time by the wall clock. */
         le64_put(until_us, le64_get(entry->value.data) + (uint64_t)value->time.wall_offset_us);
@@ -162,10 +174,12 @@ static inline uint8_t *put_entry(uint8_t *out, const struct dictionary_value *va
     }
     return wire_put_batch_entry(out, &found);
 }
-_Static_assert((int)WIRE_VALUE_LIMITED_UNTIL == (int)DICT_LIMIT, "types have the same numbers in messages and in memory");
+_Static_assert((int)WIRE_VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
+               "types have the same numbers in messages and in memory");
 
 /** Appends a key's entry to the reply, or sets is_full. */
-static enum segment_outcome add_entry(struct dict_batch *batch, const struct dict_batch_key *key, struct get_reply *out, struct err *err)
+static enum segment_outcome add_entry(struct dict_batch *batch, const struct dict_batch_key *key, struct get_reply *out,
+                                      struct err *err)
 {
     struct dictionary_value value;
     bool found;
@@ -183,7 +197,8 @@ static enum segment_outcome add_entry(struct dict_batch *batch, const struct dic
     return SEGMENT_DONE;
 }
 
-enum execute_result run_dict_get_many(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_get_many(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply)
 {
     struct get_reply out = {.reply = reply, .bytes = (size_t)(wire_begin_get_many(reply->at, request->id) - reply->at)};
     struct batch_cursor cursor;
@@ -215,8 +230,11 @@ uint64_t dict_remove_many_payload_size(const struct wire_request *request)
     return request->full->dict_remove_many->n_keys * sizeof(uint64_t); /* the same as for that many steps */
 }
 
-/** Repeats a change that found its block busy, for a short time. Other threads hold a block only briefly, and stopping the batch costs a round trip. */
-static __attribute__((noinline)) enum segment_outcome retry_change(struct dict_batch *batch, const struct dict_step *step, bool *found, struct err *err)
+/** Repeats a change that found its block busy, for a short time. Other threads hold a block only briefly, and stopping
+ *  the batch costs a round trip. */
+static __attribute__((noinline)) enum segment_outcome retry_change(struct dict_batch *batch,
+                                                                   const struct dict_step *step, bool *found,
+                                                                   struct err *err)
 {
     enum segment_outcome outcome = SEGMENT_BUSY;
     for (uint64_t until_ns = clock_mono_ns() + SPIN_NS; outcome == SEGMENT_BUSY && clock_mono_ns() < until_ns;)
@@ -224,7 +242,8 @@ static __attribute__((noinline)) enum segment_outcome retry_change(struct dict_b
     return outcome;
 }
 
-enum execute_result run_dict_change_many(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_change_many(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply)
 {
     const Mcomp__V1__DictPutMany *put = request->op == WIRE_OP_DICT_PUT_MANY ? request->full->dict_put_many : NULL;
     struct dict_step step = {.kind = put ? DICT_PUT : DICT_REMOVE, .expire_ms = put ? put->expire_ms : 0};
@@ -233,7 +252,8 @@ enum execute_result run_dict_change_many(const struct executor *executor, const 
     struct err err;
     if (!executor->may_sleep && count_keys(request) > INLINE_CHANGES_MAX)
         return EXECUTED_WORKER;
-    enum segment_outcome outcome = begin_batch(&cursor, executor, request, put ? put->part : request->full->dict_remove_many->part, &err);
+    enum segment_outcome outcome =
+        begin_batch(&cursor, executor, request, put ? put->part : request->full->dict_remove_many->part, &err);
     while (outcome == SEGMENT_DONE && result.done < cursor.count) {
         const struct dict_batch_key *key = next_key(&cursor, result.done);
         bool found;
@@ -248,8 +268,11 @@ enum execute_result run_dict_change_many(const struct executor *executor, const 
         result.done += outcome == SEGMENT_DONE;
         result.found += outcome == SEGMENT_DONE && found;
     }
-    result.needs_step = outcome == SEGMENT_MIGRATING; /* A step can wait for the migration, and report that the part is full. */
+    /* A step can wait for the migration, and report that the part is full. */
+    result.needs_step = outcome == SEGMENT_MIGRATING;
     if (result.done == 0 && !result.needs_step)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    return reply_put(request, reply, put ? MCOMP__V1__RESPONSE__RESULT_DICT_PUT_MANY : MCOMP__V1__RESPONSE__RESULT_DICT_REMOVE_MANY, &result);
+    return reply_put(request, reply,
+                     put ? MCOMP__V1__RESPONSE__RESULT_DICT_PUT_MANY : MCOMP__V1__RESPONSE__RESULT_DICT_REMOVE_MANY,
+                     &result);
 }

@@ -8,7 +8,8 @@
 #include "server/structures/event_log.h"
 
 /** Converts the entries that were read to messages in the arena. Errors: DATA_LOSS, RESOURCE_EXHAUSTED. */
-static enum mcomp_status build_entries(struct arena *arena, const struct event_log_query *query, Mcomp__V1__LogReadResult *result, struct err *err)
+static enum mcomp_status build_entries(struct arena *arena, const struct event_log_query *query,
+                                       Mcomp__V1__LogReadResult *result, struct err *err)
 {
     struct event_message *messages = arena_alloc(arena, (query->entries + 1) * sizeof *messages);
     result->entries = arena_alloc(arena, (query->entries + 1) * sizeof(void *));
@@ -16,7 +17,8 @@ static enum mcomp_status build_entries(struct arena *arena, const struct event_l
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     if (event_messages_init(messages, query->bytes, query->end, query->number, query->entries, result))
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu64 " is damaged: a program wrote over it. Drop the region, or restore a snapshot",
+    return err_set(err, MCOMP_DATA_LOSS,
+                   "entry %" PRIu64 " is damaged: a program wrote over it. Drop the region, or restore a snapshot",
                    query->number + result->n_entries);
 }
 
@@ -27,22 +29,31 @@ enum mcomp_status check_log_read(const struct node *node, const struct wire_requ
     const Mcomp__V1__LogRead *read = request->full->log_read;
     enum mcomp_status code = dict_check_part(node, read->part, err);
     if (code == MCOMP_OK && read->wait_ms > WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", read->wait_ms, WAIT_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
+                       read->wait_ms, WAIT_MS_MAX);
     return code;
 }
 
-/** Sets up a wait for the next entry, or for a new region epoch, which follows a migration. Returns false if the request's wait time has run out. */
-static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, uint64_t region_epoch, struct wait_condition *wait)
+/** Sets up a wait for the next entry, or for a new region epoch, which follows a migration. Returns false if the
+ *  request's wait time has run out. */
+static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, uint64_t region_epoch,
+                        struct wait_condition *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
-    uint64_t now_ns = clock_mono_ns(), until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
-    *wait = (struct wait_condition){.kind = WAIT_PAGE, .location = query->append_offset, .page_writes = query->page_writes, .until_ns = until_ns,
+    uint64_t now_ns = clock_mono_ns(),
+             until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
+    *wait = (struct wait_condition){.kind = WAIT_PAGE,
+                                    .location = query->append_offset,
+                                    .page_writes = query->page_writes,
+                                    .until_ns = until_ns,
                                     .region_epoch = region_epoch};
     return now_ns < until_ns;
 }
 
-/** Writes the reply, enlarging the buffer only when needed. Most replies are short, and waiting requests should not hold large buffers. */
-static enum execute_result write_reply(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
+/** Writes the reply, enlarging the buffer only when needed. Most replies are short, and waiting requests should not
+ *  hold large buffers. */
+static enum execute_result write_reply(const struct node *node, const struct wire_request *request, struct reply *reply,
+                                       Mcomp__V1__LogReadResult *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, MCOMP__V1__RESPONSE__RESULT_LOG_READ, result);
     size_t bytes = WIRE_HEADER_BYTES + mcomp__v1__response__get_packed_size(&response);
@@ -59,11 +70,15 @@ static enum execute_result write_reply(const struct node *node, const struct wir
     return executed;
 }
 
-enum execute_result run_log_read(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_log_read(const struct executor *executor, const struct wire_request *request,
+                                 struct reply *reply)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     struct structure_ref structure = structure_ref_from_part(executor->node, read->part);
-    struct event_log_query query = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .max_entries = read->most};
+    struct event_log_query query = {.after = read->after,
+                                    .after_ms = read->after_time_ms,
+                                    .wants_after_ms = read->wait_ms == 0,
+                                    .max_entries = read->most};
     Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
     struct err err;
     structure.kind = DICTIONARY_LOG;

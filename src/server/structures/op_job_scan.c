@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The request JobScan. Jobs are listed in the order of their hashes, so a cursor stays valid while jobs come and go, and while the queue grows. */
+/** The request JobScan. Jobs are listed in the order of their hashes, so a cursor stays valid while jobs come and go,
+ *  and while the queue grows. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,13 +9,13 @@
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/structure_clock.h"
 
-#define REPLY_BYTES (48u << 10)  /* A scan stops once its reply has this size, */
-#define READ_BYTES (32u << 20)   /* or once it has read this many bytes of blocks, */
-#define SCAN_RUNS 4096u          /* or this many runs of slots. */
-#define JOB_MESSAGE_BYTES 32u    /* Estimate for a job's numbers in the reply. */
+#define REPLY_BYTES (48u << 10) /* A scan stops once its reply has this size, */
+#define READ_BYTES (32u << 20)  /* or once it has read this many bytes of blocks, */
+#define SCAN_RUNS 4096u         /* or this many runs of slots. */
+#define JOB_MESSAGE_BYTES 32u   /* Estimate for a job's numbers in the reply. */
 
-/* A cursor is that of a DictScan, unless a page ends between two jobs with the same position. It then has this bit, which no slot number has, and instead of
- * the slot it has the next job's tie-breaker. */
+/* A cursor is that of a DictScan, unless a page ends between two jobs with the same position. It then has this bit,
+ * which no slot number has, and instead of the slot it has the next job's tie-breaker. */
 #define CURSOR_IS_TIE UINT32_C(0x80000000)
 
 /** A job's place in the order of a scan. */
@@ -39,10 +40,10 @@ struct job_scan {
     struct listed_job *listed; /* The selected jobs of the current run. */
     uint32_t count;
     bool is_damaged;
-    struct scan_order from;    /* Jobs before this were listed earlier. */
+    struct scan_order from; /* Jobs before this were listed earlier. */
     struct dict_list list;
     uint64_t reply_bytes;
-    bool is_full;              /* The reply takes no more jobs. */
+    bool is_full; /* The reply takes no more jobs. */
 };
 
 enum mcomp_status check_job_scan(const struct node *node, const struct wire_request *request, struct err *err)
@@ -115,12 +116,16 @@ static enum segment_outcome add_job(struct job_scan *scan, struct job *job)
     bool is_long = dict_value_is_long(&job->value);
     if (!jobs_get_details(&scan->run.dict, scan->run.block, job, &details))
         return fail(scan, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it");
-    enum segment_outcome outcome = is_long ? job_lookup_long_value(scan->executor, &scan->structure, &scan->run.dict, job, scan->err) : SEGMENT_DONE;
+    enum segment_outcome outcome =
+        is_long ? job_lookup_long_value(scan->executor, &scan->structure, &scan->run.dict, job, scan->err)
+                : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE || job->number == 0)
         return outcome;
     struct job_message *message = arena_alloc(arena, sizeof *message);
-    if (!message || !keep_text(scan, &details.key, details.key_bytes) || !keep_text(scan, &details.error, details.error_bytes) ||
-        (!is_long && !keep_text(scan, &job->value.data, job->value.bytes)) || !dict_list_add(arena, &scan->list, &message->job))
+    if (!message || !keep_text(scan, &details.key, details.key_bytes) ||
+        !keep_text(scan, &details.error, details.error_bytes) ||
+        (!is_long && !keep_text(scan, &job->value.data, job->value.bytes)) ||
+        !dict_list_add(arena, &scan->list, &message->job))
         return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     job_message_init(message, job, scan->time.now_us);
     job_message_add_details(message, job, &details, scan->time.wall_offset_us);
@@ -141,13 +146,15 @@ static bool reply_takes(const struct job_scan *scan, const struct job *job)
 static enum segment_outcome list_run(struct job_scan *scan)
 {
     scan->count = 0;
-    if (scan->run.block && (dict_for_each(&scan->run.dict, scan->run.block, 0, select_job, scan) != DICT_DONE || scan->is_damaged))
+    if (scan->run.block &&
+        (dict_for_each(&scan->run.dict, scan->run.block, 0, select_job, scan) != DICT_DONE || scan->is_damaged))
         return fail(scan, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it");
     qsort(scan->listed, scan->count, sizeof *scan->listed, compare_jobs);
     for (uint32_t i = 0; i < scan->count; i++) {
         struct listed_job *one = &scan->listed[i];
         if (!reply_takes(scan, &one->job)) {
-            scan->from = (struct scan_order){one->order.position, i > 0 && one[-1].order.position == one->order.position ? one->order.tie : 0};
+            scan->from = (struct scan_order){
+                one->order.position, i > 0 && one[-1].order.position == one->order.position ? one->order.tie : 0};
             scan->is_full = true;
             return SEGMENT_DONE;
         }
@@ -190,7 +197,9 @@ static enum segment_outcome list_jobs(struct job_scan *scan)
     uint64_t read_bytes = 0;
     arena_init(&blocks);
     reader.arena = &blocks;
-    for (uint32_t runs = 0; outcome == SEGMENT_DONE && !scan->is_full && !is_at_end(scan) && runs < SCAN_RUNS && read_bytes < READ_BYTES; runs++) {
+    for (uint32_t runs = 0;
+         outcome == SEGMENT_DONE && !scan->is_full && !is_at_end(scan) && runs < SCAN_RUNS && read_bytes < READ_BYTES;
+         runs++) {
         arena_reset(&blocks);
         scan->run.slot = (uint32_t)dict_slot_of_position(&scan->run.dict, scan->from.position);
         outcome = dictionary_read_run(&reader, &scan->structure, &scan->run, scan->err);
@@ -203,11 +212,14 @@ static enum segment_outcome list_jobs(struct job_scan *scan)
     return outcome;
 }
 
-enum execute_result run_job_scan(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_job_scan(const struct executor *executor, const struct wire_request *request,
+                                 struct reply *reply)
 {
     struct err err;
-    struct job_scan scan = {.executor = executor, .structure = structure_ref_from_part(executor->node, request->full->job_scan->part),
-                            .request = request->full->job_scan, .err = &err};
+    struct job_scan scan = {.executor = executor,
+                            .structure = structure_ref_from_part(executor->node, request->full->job_scan->part),
+                            .request = request->full->job_scan,
+                            .err = &err};
     scan.structure.kind = DICTIONARY_QUEUE;
     enum segment_outcome outcome = begin_scan(&scan);
     if (outcome == SEGMENT_DONE)

@@ -20,7 +20,8 @@ static enum mcomp_status parse_lease(uint32_t lease_ms, struct job_step *step, s
     step->after_ms = lease_ms ? lease_ms : JOBS_LEASE_MS;
     if (step->after_ms >= JOBS_LEASE_MS_MIN && step->after_ms <= JOBS_LEASE_MS_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 ": use %u to %u", lease_ms, JOBS_LEASE_MS_MIN, JOBS_LEASE_MS_MAX);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 ": use %u to %u", lease_ms, JOBS_LEASE_MS_MIN,
+                   JOBS_LEASE_MS_MAX);
 }
 
 static enum mcomp_status parse_delay(uint64_t delay_ms, struct job_step *step, struct err *err)
@@ -41,7 +42,8 @@ static enum mcomp_status check_key(const ProtobufCBinaryData *key, struct err *e
 {
     if (key->len >= 1 && key->len <= JOB_UNIQUE_KEY_BYTES_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: a job's key has 1 to %u", key->len, JOB_UNIQUE_KEY_BYTES_MAX);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: a job's key has 1 to %u", key->len,
+                   JOB_UNIQUE_KEY_BYTES_MAX);
 }
 
 static enum mcomp_status parse_key(const ProtobufCBinaryData *key, struct job_step *step, struct err *err)
@@ -56,7 +58,8 @@ static enum mcomp_status parse_put_unique(const Mcomp__V1__JobPutUnique *put, st
     step->kind = JOB_PUT;
     step->period_ms = put->period_ms;
     if (put->period_ms > DICT_EXPIRE_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 " is more than a hundred years", put->period_ms);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 " is more than a hundred years",
+                       put->period_ms);
     enum mcomp_status code = parse_key(&put->key, step, err);
     if (code == MCOMP_OK)
         code = parse_delay(put->delay_ms, step, err);
@@ -68,7 +71,8 @@ static enum mcomp_status parse_cancel(const Mcomp__V1__JobCancel *cancel, struct
     if (cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_KEY)
         return parse_key(&cancel->key, step, err);
     step->number = cancel->number;
-    return cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_NUMBER ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
+    return cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_NUMBER ? MCOMP_OK
+                                                                 : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
 }
 
 /** Keeps the start of an error text, as far as it is valid UTF-8. A bad text must not keep the job from failing. */
@@ -76,7 +80,8 @@ static void parse_error(const ProtobufCBinaryData *error, struct job_step *step)
 {
     step->details.error = error->data;
     if (error->len > 0)
-        step->details.error_bytes = (uint32_t)text_utf8_prefix((const char *)error->data, error->len < JOB_ERROR_BYTES_MAX ? error->len : JOB_ERROR_BYTES_MAX);
+        step->details.error_bytes = (uint32_t)text_utf8_prefix(
+            (const char *)error->data, error->len < JOB_ERROR_BYTES_MAX ? error->len : JOB_ERROR_BYTES_MAX);
 }
 
 enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err)
@@ -108,14 +113,19 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
         return MCOMP_UNIMPLEMENTED;
     }
 }
-_Static_assert((int)MCOMP__V1__STEP__STEP_JOB_PUT == (int)JOB_PUT && (int)MCOMP__V1__STEP__STEP_JOB_TAKE == (int)JOB_TAKE &&
-                   (int)MCOMP__V1__STEP__STEP_JOB_KEEP == (int)JOB_KEEP && (int)MCOMP__V1__STEP__STEP_JOB_DONE == (int)JOB_DONE &&
-                   (int)MCOMP__V1__STEP__STEP_JOB_RETRY == (int)JOB_RETRY && (int)MCOMP__V1__STEP__STEP_JOB_CANCEL == (int)JOB_CANCEL,
+_Static_assert((int)MCOMP__V1__STEP__STEP_JOB_PUT == (int)JOB_PUT &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_TAKE == (int)JOB_TAKE &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_KEEP == (int)JOB_KEEP &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_DONE == (int)JOB_DONE &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_RETRY == (int)JOB_RETRY &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_CANCEL == (int)JOB_CANCEL,
                "steps have the same numbers in messages and in src/core/structures");
-_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_NO_JOB == (int)DICT_NO_JOB && (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST == (int)DICT_JOB_LOST &&
+_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_NO_JOB == (int)DICT_NO_JOB &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST == (int)DICT_JOB_LOST &&
                    (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_TAKEN == (int)DICT_JOB_TAKEN,
                "so have refusals");
-_Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING && (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN == (int)JOB_TAKEN &&
+_Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING &&
+                   (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN == (int)JOB_TAKEN &&
                    (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED == (int)JOB_FAILED,
                "and phases");
 
@@ -134,7 +144,8 @@ enum mcomp_status check_job_get(const struct node *node, const struct wire_reque
     enum mcomp_status code = dict_check_part(node, get->part, err);
     if (code != MCOMP_OK || get->job_case == MCOMP__V1__JOB_GET__JOB_NUMBER)
         return code;
-    return get->job_case == MCOMP__V1__JOB_GET__JOB_KEY ? check_key(&get->key, err) : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
+    return get->job_case == MCOMP__V1__JOB_GET__JOB_KEY ? check_key(&get->key, err)
+                                                        : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
 }
 
 uint64_t job_get_reply_size(const struct wire_request *request UNUSED)
@@ -143,19 +154,21 @@ uint64_t job_get_reply_size(const struct wire_request *request UNUSED)
 }
 
 /** Copies the requested job with its value, and updates its phase. Returns BUSY if a long value requires a worker. */
-static enum segment_outcome get_job(const struct executor *executor, const Mcomp__V1__JobGet *get, struct job_copy *copy, struct structure_time *time,
-                                    struct err *err)
+static enum segment_outcome get_job(const struct executor *executor, const Mcomp__V1__JobGet *get,
+                                    struct job_copy *copy, struct structure_time *time, struct err *err)
 {
     const struct structure_ref structure = queue_of(executor->node, get->part);
     struct dict dict;
     enum segment_outcome outcome = dictionary_read_header(executor, &structure, &dict, err);
     for (bool is_complete = false; outcome == SEGMENT_DONE && !is_complete;) {
-        outcome = get->job_case == MCOMP__V1__JOB_GET__JOB_KEY ? job_lookup_by_key(executor, &structure, get->key.data, (uint32_t)get->key.len, copy, err)
-                                                               : job_lookup_by_number(executor, &structure, get->number, copy, err);
+        outcome = get->job_case == MCOMP__V1__JOB_GET__JOB_KEY
+                      ? job_lookup_by_key(executor, &structure, get->key.data, (uint32_t)get->key.len, copy, err)
+                      : job_lookup_by_number(executor, &structure, get->number, copy, err);
         if (outcome != SEGMENT_DONE || copy->job.number == 0)
             return outcome;
         if (dict_value_is_long(&copy->job.value))
-            outcome = executor->may_sleep ? job_lookup_long_value(executor, &structure, &dict, &copy->job, err) : SEGMENT_BUSY;
+            outcome = executor->may_sleep ? job_lookup_long_value(executor, &structure, &dict, &copy->job, err)
+                                          : SEGMENT_BUSY;
         is_complete = copy->job.number != 0;
     }
     if (outcome == SEGMENT_DONE)
@@ -165,7 +178,8 @@ static enum segment_outcome get_job(const struct executor *executor, const Mcomp
     return outcome;
 }
 
-enum execute_result run_job_get(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_job_get(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
     Mcomp__V1__JobGetResult result = MCOMP__V1__JOB_GET_RESULT__INIT;
     struct structure_time time = {0};
@@ -179,9 +193,11 @@ enum execute_result run_job_get(const struct executor *executor, const struct wi
     if (copy.job.number != 0) {
         job_message_init(&message, &copy.job, time.now_us);
         job_message_add_details(&message, &copy.job, &copy.details, time.wall_offset_us);
-        if (copy.job.phase == JOB_TAKEN) /* With the token, the caller could complete or retry the job under its worker. */
+        /* With the token, the caller could complete or retry the job under its worker. */
+        if (copy.job.phase == JOB_TAKEN)
             message.job.token = 0;
-        if (copy.job.phase == JOB_TAKEN && copy.job.due_us <= time.now_us) /* Its lease has expired, so the queue counts it as waiting. */
+        /* Its lease has expired, so the queue counts it as waiting. */
+        if (copy.job.phase == JOB_TAKEN && copy.job.due_us <= time.now_us)
             message.job.phase = MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING;
         result.job = &message.job;
     }
@@ -195,12 +211,15 @@ enum mcomp_status check_job_wait(const struct node *node, const struct wire_requ
     const Mcomp__V1__JobWait *wait = request->full->job_wait;
     enum mcomp_status code = dict_check_part(node, wait->part, err);
     if (code == MCOMP_OK && wait->wait_ms > WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", wait->wait_ms, WAIT_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
+                       wait->wait_ms, WAIT_MS_MAX);
     return code;
 }
 
-/** JobWait watches the queue's header like any page. It stays out of the FIFO of waiting takes, where it would use up their wake-ups. */
-enum execute_result run_job_wait(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+/** JobWait watches the queue's header like any page. It stays out of the FIFO of waiting takes, where it would use up
+ *  their wake-ups. */
+enum execute_result run_job_wait(const struct executor *executor, const struct wire_request *request,
+                                 struct reply *reply)
 {
     const Mcomp__V1__JobWait *wait = request->full->job_wait;
     const struct structure_ref structure = queue_of(executor->node, wait->part);
@@ -210,12 +229,17 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     enum segment_outcome outcome = job_queue_peek(executor, &structure, &wakeup, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    uint64_t now_ns = clock_mono_ns(), until_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns + wait->wait_ms * UINT64_C(1000000);
+    uint64_t now_ns = clock_mono_ns(),
+             until_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns + wait->wait_ms * UINT64_C(1000000);
     result.ready = job_wakeup_is_due(&wakeup);
     if (result.ready || now_ns >= until_ns)
         return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_WAIT, &result);
     bool is_due_in_time = wakeup.due_us != 0 && wakeup.due_us - wakeup.now_us < (until_ns - now_ns) / 1000;
-    reply->wait = (struct wait_condition){.kind = WAIT_PAGE, .location = job_queue_header_offset(&structure), .page_writes = wakeup.page_writes,
-                                          .until_ns = until_ns, .due_ns = is_due_in_time ? now_ns + (wakeup.due_us - wakeup.now_us) * 1000 : 0};
+    reply->wait =
+        (struct wait_condition){.kind = WAIT_PAGE,
+                                .location = job_queue_header_offset(&structure),
+                                .page_writes = wakeup.page_writes,
+                                .until_ns = until_ns,
+                                .due_ns = is_due_in_time ? now_ns + (wakeup.due_us - wakeup.now_us) * 1000 : 0};
     return EXECUTED_WAIT;
 }

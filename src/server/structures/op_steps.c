@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The requests execute_steps and prepare_steps. request->txn holds the id and the other items; it is NULL if execute_steps has one step and nothing else. */
+/** The requests execute_steps and prepare_steps. request->txn holds the id and the other items; it is NULL if
+ *  execute_steps has one step and nothing else. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -28,53 +29,69 @@ static bool overlaps(uint64_t address, uint64_t length, const Mcomp__V1__Part *p
     return length > 0 && address < part->address + part->length && part->address < address + length;
 }
 
-/** Checks that a step's region is on this node, and is identical to or disjoint from the region of each earlier step. */
-static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__Items *items, uint32_t step, struct err *err)
+/** Checks that a step's region is on this node, and is identical to or disjoint from the region of each earlier
+ *  step. */
+static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__Items *items, uint32_t step,
+                                    struct err *err)
 {
     const Mcomp__V1__Part *part = items->steps[step]->part;
     enum mcomp_status code = dict_check_part(node, part, err);
     if (code == MCOMP_WRONG_NODE && step > 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "steps 0 and %" PRIu32 " are about structures on nodes %" PRIu32 " and %" PRIu64 ": send each node its own part, as prepare_steps", step,
-                       node->number, part->address / node->size);
+                       "steps 0 and %" PRIu32 " are about structures on nodes %" PRIu32 " and %" PRIu64
+                       ": send each node its own part, as prepare_steps",
+                       step, node->number, part->address / node->size);
     for (uint32_t i = 0; code == MCOMP_OK && i < step; i++) {
         const Mcomp__V1__Part *other = items->steps[i]->part;
-        if (overlaps(part->address, part->length, other) && (part->address != other->address || part->length != other->length))
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "the regions of steps %" PRIu32 " and %" PRIu32 " overlap: look their names up again", i, step);
+        if (overlaps(part->address, part->length, other) &&
+            (part->address != other->address || part->length != other->length))
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "the regions of steps %" PRIu32 " and %" PRIu32 " overlap: look their names up again", i,
+                           step);
     }
     return code;
 }
 
 /** Checks that the address items are on this node, and that none writes to the region of a step. */
-static enum mcomp_status check_address_items(const struct node *node, const struct wire_request *request, uint32_t max_items, struct err *err)
+static enum mcomp_status check_address_items(const struct node *node, const struct wire_request *request,
+                                             uint32_t max_items, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     const Mcomp__V1__Items *items = items_of(request);
     if (txn->item_count > max_items)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges besides the steps; the maximum is %" PRIu32 ": make the transaction smaller",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%" PRIu32 " ranges besides the steps; the maximum is %" PRIu32 ": make the transaction smaller",
                        txn->item_count, max_items);
     enum mcomp_status code = check_txn_items(node, txn, "make the transaction smaller", err);
     if (code == MCOMP_WRONG_NODE)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the steps are about structures on node %" PRIu32 ", and a range is on another node: send each node its "
-                       "own part, as prepare_steps or prepare", node->number);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the steps are about structures on node %" PRIu32
+                       ", and a range is on another node: send each node its "
+                       "own part, as prepare_steps or prepare",
+                       node->number);
     for (uint32_t i = 0; code == MCOMP_OK && i < txn->item_count; i++)
         for (size_t step = 0; txn_item_changes(&txn->items[i]) && step < items->n_steps; step++)
             if (overlaps(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
-                return err_set(err, MCOMP_INVALID_ARGUMENT, "the range at %#" PRIx64 " is inside the structure of step %zu: change that only with steps",
+                return err_set(err, MCOMP_INVALID_ARGUMENT,
+                               "the range at %#" PRIx64
+                               " is inside the structure of step %zu: change that only with steps",
                                txn->items[i].address, step);
     return code;
 }
 
 /** Checks that the changes and the reply each fit into one message. */
-static enum mcomp_status check_sizes(const struct node *node, const struct wire_request *request, uint64_t stored, uint64_t answer, struct err *err)
+static enum mcomp_status check_sizes(const struct node *node, const struct wire_request *request, uint64_t stored,
+                                     uint64_t answer, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     stored += txn->length[TXN_ITEM_WRITE] + txn->length[TXN_ITEM_ADD];
     answer += wire_txn_answer_bytes(txn);
     if (stored <= node->max_message && answer <= node->max_message)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction may change %" PRIu64 " bytes and return %" PRIu64 ", max_message is %" PRIu64
-                   ": make it smaller", stored, answer, node->max_message);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "the transaction may change %" PRIu64 " bytes and return %" PRIu64 ", max_message is %" PRIu64
+                   ": make it smaller",
+                   stored, answer, node->max_message);
 }
 
 static enum mcomp_status check_transaction(const struct node *node, const struct wire_request *request, struct err *err)
@@ -84,7 +101,8 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
     uint64_t stored = 0, answer = 0, appended = 0;
     uint32_t keys = 0;
     if (!items || items->n_steps == 0 || items->n_steps > MULTI_STEP_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%zu steps: %s_steps takes 1 to %u. Send a transaction without steps as %s",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%zu steps: %s_steps takes 1 to %u. Send a transaction without steps as %s",
                        items ? items->n_steps : 0, kind, MULTI_STEP_MAX, kind);
     if (!is_prepare(request) && request->full->execute_steps->wait_ms)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only a transaction that consists of job_take can wait");
@@ -101,16 +119,20 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
         if (code != MCOMP_OK)
             return items->n_steps == 1 ? code : err_wrap(err, code, "step %" PRIu32, i);
         if (step.job.kind == JOB_TAKE)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is job_take: take a job in a transaction of its own", i);
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "step %" PRIu32 " is job_take: take a job in a transaction of its own", i);
         if (step.dict.kind == DICT_CLEAR)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is dict_clear: it must be the only content of execute_steps", i);
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "step %" PRIu32 " is dict_clear: it must be the only content of execute_steps", i);
         appended += step.dict.kind == DICT_APPEND ? step.dict.value.bytes : 0;
         keys += step_has_job_key(&step);
         stored += multi_step_stored_bytes(&step);
         answer += step.answer_bytes;
     }
     if (appended > EVENTS_VALUE_BYTES_MAX) /* The appended entries must fit into one block. */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended, EVENTS_VALUE_BYTES_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended,
+                       EVENTS_VALUE_BYTES_MAX);
     if (code == MCOMP_OK)
         code = check_address_items(node, request, MULTI_STEP_ITEMS_MAX - keys * MULTI_STEP_ITEMS_OF_KEY, err);
     return code == MCOMP_OK ? check_sizes(node, request, stored, answer, err) : code;
@@ -128,13 +150,15 @@ static enum mcomp_status check_single_step(const struct node *node, const Mcomp_
     if (code == MCOMP_OK && execute->wait_ms && step.job.kind != JOB_TAKE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only job_take can wait");
     if (code == MCOMP_OK && execute->wait_ms > WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", execute->wait_ms, WAIT_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
+                       execute->wait_ms, WAIT_MS_MAX);
     return code;
 }
 
 enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
 {
-    return request->txn ? check_transaction(node, request, err) : check_single_step(node, request->full->execute_steps, err);
+    return request->txn ? check_transaction(node, request, err)
+                        : check_single_step(node, request->full->execute_steps, err);
 }
 
 /* ---- results ---- */
@@ -152,7 +176,8 @@ uint64_t steps_reply_size(const struct wire_request *request)
 }
 
 /** Decodes the results of the steps from the answer. Returns false if it is malformed or memory runs out. */
-static bool decode_results(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count, Mcomp__V1__TransactionResult *result)
+static bool decode_results(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count,
+                           Mcomp__V1__TransactionResult *result)
 {
     struct varint_cursor in = {answer, answer + bytes};
     result->n_steps = count;
@@ -169,9 +194,10 @@ static bool decode_results(struct arena *arena, const uint8_t *answer, uint64_t 
     return result->steps;
 }
 
-/** Adds the failed compares and the bytes they found to the result. For a replayed transaction only the first index is known. Returns false if memory runs
- *  out. */
-static bool add_failed_compares(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
+/** Adds the failed compares and the bytes they found to the result. For a replayed transaction only the first index is
+ *  known. Returns false if memory runs out. */
+static bool add_failed_compares(struct arena *arena, const struct step_txn *txn, uint32_t first,
+                                Mcomp__V1__TransactionResult *result)
 {
     uint32_t count = txn->result.fresh ? txn->difference_count : 1;
     result->failed_compares = arena_alloc(arena, count * sizeof *result->failed_compares);
@@ -189,16 +215,17 @@ static bool add_failed_compares(struct arena *arena, const struct step_txn *txn,
     return true;
 }
 
-/** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if the recorded answer is gone or belongs
- *  to another request, or if memory runs out. */
+/** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if
+ *  the recorded answer is gone or belongs to another request, or if memory runs out. */
 static bool add_answer(const struct executor *executor, const struct wire_request *request, const struct step_txn *txn,
-                        Mcomp__V1__TransactionResult *result)
+                       Mcomp__V1__TransactionResult *result)
 {
     uint64_t bytes = txn->answer_bytes, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
     const uint8_t *answer = txn->answer;
     if (!txn->result.fresh)
         answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
-    bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES; /* Long values enlarge the recorded answer. */
+    /* Long values enlarge the recorded answer. */
+    bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES;
     uint64_t min_bytes = txn->steps->job.kind == JOB_TAKE ? JOB_TAKE_RECORD_BYTES_MIN : txn->answer_bytes;
     if (!answer || bytes < min_bytes || (bytes > txn->answer_bytes && !may_be_longer))
         return false;
@@ -207,7 +234,8 @@ static bool add_answer(const struct executor *executor, const struct wire_reques
 }
 
 /** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
-static enum execute_result write_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
+static enum execute_result write_outcome(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply, const struct step_txn *txn)
 {
     const struct txn_answer *outcome_code = &txn->result.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
@@ -228,8 +256,10 @@ static enum execute_result write_outcome(const struct executor *executor, const 
     }
     struct err err;
     bool is_small = result.n_steps == 0 && result.n_found == 0;
-    enum segment_outcome outcome = is_small ? SEGMENT_DONE
-                                            : long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
+    enum segment_outcome outcome =
+        is_small
+            ? SEGMENT_DONE
+            : long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     return reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
@@ -237,17 +267,20 @@ static enum execute_result write_outcome(const struct executor *executor, const 
 
 /* ---- running ---- */
 
-/** Returns true, and sets txn->result, if the session has a record of this transaction. A client may resend one after its reply was lost, and get the recorded
- *  outcome although the steps would fail now, for example because the region has grown. The session must be locked. */
+/** Returns true, and sets txn->result, if the session has a record of this transaction. A client may resend one after
+ *  its reply was lost, and get the recorded outcome although the steps would fail now, for example because the region
+ *  has grown. The session must be locked. */
 static bool find_recorded_outcome(const struct executor *executor, struct step_txn *txn)
 {
     struct lane_view view;
     if (!txn->id)
         return false;
-    const struct txn_request work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
+    const struct txn_request work = {
+        .message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
     segment_lane_view(executor->node->segment, txn->id->session, txn->id->lane, &view);
     return view.generation == txn->id->generation && view.sequence >= txn->id->sequence &&
-           txn_sessions_apply(executor->node->sessions, executor->writer, executor->may_sleep, &work, &txn->result) == SEGMENT_DONE;
+           txn_sessions_apply(executor->node->sessions, executor->writer, executor->may_sleep, &work, &txn->result) ==
+               SEGMENT_DONE;
 }
 
 /** Returns true if the request was woken from the FIFO of those that wait for a job. */
@@ -263,12 +296,18 @@ static void set_wakeup(const struct step_txn *txn, struct wait_condition *wait)
     wait->kind = WAIT_JOB;
     wait->location = job_queue_header_offset(&txn->steps->structure);
     wait->page_writes = wakeup->page_writes;
-    wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
+    wait->due_ns =
+        wakeup->due_us == 0
+            ? 0
+            : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
 }
 
-/** Removes stale seals from the steps' structures, and sets up the wait for a migration. Returns MIGRATING, or why a seal cannot be removed now. */
-static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(const struct executor *executor, const struct step_txn *txn,
-                                                                             uint64_t notifications, struct wait_condition *wait)
+/** Removes stale seals from the steps' structures, and sets up the wait for a migration. Returns MIGRATING, or why a
+ *  seal cannot be removed now. */
+static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(const struct executor *executor,
+                                                                             const struct step_txn *txn,
+                                                                             uint64_t notifications,
+                                                                             struct wait_condition *wait)
 {
     uint64_t retry_ns = clock_mono_ns() + WAIT_MIGRATION_NS;
     for (uint32_t i = 0; i < txn->step_count; i++) {
@@ -282,16 +321,19 @@ static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(con
 }
 
 /** Runs the transaction and writes the reply. Its session, if it has one, must be locked. */
-static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply, struct step_txn *txn)
 {
     struct err err;
     uint64_t notifications = waiting_migration_notifications(executor->node->waiting);
     if (executor->refusal)
         err = *executor->refusal;
-    enum segment_outcome outcome = executor->refusal ? SEGMENT_UNDONE : execute_with_long_values(executor, reply, txn, &err);
+    enum segment_outcome outcome =
+        executor->refusal ? SEGMENT_UNDONE : execute_with_long_values(executor, reply, txn, &err);
     if (outcome == SEGMENT_MIGRATING)
         outcome = prepare_migration_wait(executor, txn, notifications, &reply->wait);
-    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (is_first_waiter(reply) && outcome == SEGMENT_DONE && txn->result.fresh)))
+    if (txn->steps->job.kind == JOB_TAKE &&
+        (txn->must_wait || (is_first_waiter(reply) && outcome == SEGMENT_DONE && txn->result.fresh)))
         set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
@@ -303,7 +345,8 @@ static enum execute_result run_locked(const struct executor *executor, const str
         txn_sessions_touch(executor->node->sessions, txn->id->session, reply->caller->connection, true);
     if (request->txn || txn->result.answer.says != TXN_COMMITTED || !txn->result.fresh)
         return write_outcome(executor, request, reply, txn);
-    struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes}; /* Send a lone step's encoded result without decoding it. */
+    /* Send a lone step's encoded result without decoding it. */
+    struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes};
     uint64_t bytes = 0;
     MC_ASSERT(varint_take(&in, &bytes));
     return reply_end(reply, wire_put_step_result(reply->at, request->id, TXN_COMMITTED, in.at, bytes));
@@ -312,11 +355,13 @@ static enum execute_result run_locked(const struct executor *executor, const str
 /** Returns true if earlier requests wait for a job of the same queue, and so go first. */
 static bool has_earlier_waiters(const struct executor *executor, const struct step_txn *txn, const struct reply *reply)
 {
-    return !is_first_waiter(reply) && waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
-        (!txn->id || txn_is_new(executor->node, txn->id));
+    return !is_first_waiter(reply) &&
+           waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
+           (!txn->id || txn_is_new(executor->node, txn->id));
 }
 
-static enum execute_result run_txn(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_txn(const struct executor *executor, const struct wire_request *request,
+                                   struct reply *reply, struct step_txn *txn)
 {
     const struct node *node = executor->node;
     if (txn->id && !txn_sessions_has_session(node->sessions, txn->id->session)) {
@@ -324,7 +369,9 @@ static enum execute_result run_txn(const struct executor *executor, const struct
         return write_outcome(executor, request, reply, txn);
     }
     if (txn->may_wait && !executor->refusal && has_earlier_waiters(executor, txn, reply)) {
-        reply->wait = (struct wait_condition){.kind = WAIT_JOB, .location = job_queue_header_offset(&txn->steps->structure), .until_ns = reply->wait.until_ns,
+        reply->wait = (struct wait_condition){.kind = WAIT_JOB,
+                                              .location = job_queue_header_offset(&txn->steps->structure),
+                                              .until_ns = reply->wait.until_ns,
                                               .due_ns = 1};
         return EXECUTED_WAIT;
     }
@@ -349,15 +396,21 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_condition *w
 }
 
 /** Runs an execute_steps request that has one step and nothing else. Most need no memory from the arena. */
-static enum execute_result run_single_step(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+static enum execute_result run_single_step(const struct executor *executor, const struct wire_request *request,
+                                           struct reply *reply)
 {
     const Mcomp__V1__Execute *execute = request->full->execute_steps;
     uint8_t answer[STEP_RESULT_BYTES + DICT_VALUE_BYTES_MAX];
     struct step step;
     struct lane_id id;
     struct err err;
-    MC_ASSERT(step_parse(executor->node, execute->items->steps[0], &step, &err) == MCOMP_OK); /* check_steps() has accepted it. */
-    struct step_txn txn = {.steps = &step, .step_count = 1, .owner = reply->caller->owner, .answer = answer, .answer_bytes = step.answer_bytes};
+    /* check_steps() has accepted it. */
+    MC_ASSERT(step_parse(executor->node, execute->items->steps[0], &step, &err) == MCOMP_OK);
+    struct step_txn txn = {.steps = &step,
+                           .step_count = 1,
+                           .owner = reply->caller->owner,
+                           .answer = answer,
+                           .answer_bytes = step.answer_bytes};
     if (execute->id) {
         id = (struct lane_id){execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence};
         txn.id = &id;
@@ -373,15 +426,22 @@ enum execute_result run_steps(const struct executor *executor, const struct wire
         return run_single_step(executor, request, reply);
     const Mcomp__V1__Items *items = items_of(request);
     struct err err;
-    struct step_txn txn = {.step_count = (uint32_t)items->n_steps, .items = wire->items, .item_count = wire->item_count,
-                           .participants = is_prepare(request) ? wire->participants : NULL, .participant_count = wire->participant_count,
-                           .id = wire->has_id ? &wire->id : NULL, .owner = reply->caller->owner, .answer_bytes = (uint32_t)wire_txn_answer_bytes(wire)};
+    struct step_txn txn = {.step_count = (uint32_t)items->n_steps,
+                           .items = wire->items,
+                           .item_count = wire->item_count,
+                           .participants = is_prepare(request) ? wire->participants : NULL,
+                           .participant_count = wire->participant_count,
+                           .id = wire->has_id ? &wire->id : NULL,
+                           .owner = reply->caller->owner,
+                           .answer_bytes = (uint32_t)wire_txn_answer_bytes(wire)};
     txn.steps = arena_alloc(executor->arena, txn.step_count * sizeof *txn.steps);
     txn.differences = arena_alloc(executor->arena, wire->of_kind[TXN_ITEM_COMPARE] * sizeof *txn.differences);
     for (uint32_t i = 0; txn.steps && i < txn.step_count; i++) {
-        MC_ASSERT(step_parse(executor->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK); /* check_steps() has accepted it. */
+        /* check_steps() has accepted it. */
+        MC_ASSERT(step_parse(executor->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK);
         txn.answer_bytes += txn.steps[i].answer_bytes;
     }
     txn.answer = arena_alloc(executor->arena, txn.answer_bytes);
-    return txn.steps && txn.differences && txn.answer ? run_txn(executor, request, reply, &txn) : reply_fail_memory(executor->node, request, reply);
+    return txn.steps && txn.differences && txn.answer ? run_txn(executor, request, reply, &txn)
+                                                      : reply_fail_memory(executor->node, request, reply);
 }

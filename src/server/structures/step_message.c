@@ -16,21 +16,28 @@ enum mcomp_status dict_parse_expiry(uint64_t expire_ms, struct dict_step *step, 
     step->expire_ms = expire_ms;
     if (expire_ms <= DICT_EXPIRE_MS_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry that never expires", expire_ms);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry that never expires",
+                   expire_ms);
 }
 
-enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)
+enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to,
+                                   struct err *err)
 {
-    if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
+    if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET ||
+        value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the step has no value that can be stored: use data, text, integer, real or json");
     *to = dict_value_from_message(value);
     if (to->bytes > bytes_max)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
-                       bytes_max);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own",
+                       value->data.len, bytes_max);
     return MCOMP_OK;
 }
 _Static_assert(offsetof(Mcomp__V1__Value, integer) == offsetof(Mcomp__V1__Value, real) &&
-                   offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, text) && offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, json),
+                   offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, text) &&
+                   offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, json),
                "they are a union");
 
 static enum mcomp_status parse_put(const Mcomp__V1__DictPut *put, struct dict_step *step, struct err *err)
@@ -46,7 +53,8 @@ static enum mcomp_status parse_put(const Mcomp__V1__DictPut *put, struct dict_st
 static enum mcomp_status parse_add(const Mcomp__V1__DictAdd *add, struct dict_step *step, struct err *err)
 {
     bool is_real = add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL;
-    step->value = (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
+    step->value =
+        (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
     return dict_parse_expiry(add->expire_ms, step, err);
 }
 _Static_assert(offsetof(Mcomp__V1__DictAdd, integer) == offsetof(Mcomp__V1__DictAdd, real), "they are a union");
@@ -111,15 +119,22 @@ static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dic
     step->key_bytes = (uint32_t)key->len;
     return code == MCOMP_OK ? dict_check_key(key, err) : code;
 }
-_Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT && (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
-                   (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
-                   (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW && (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
-                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT &&
+_Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
+                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT &&
                    (int)MCOMP__V1__STEP__STEP_DICT_CLEAR == (int)DICT_CLEAR,
                "steps have the same numbers in messages and in src/core/structures");
-_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT && (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
-                   (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION && (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
-                   (int)MCOMP__V1__REFUSAL__REFUSAL_TYPE == (int)DICT_TYPE && (int)MCOMP__V1__REFUSAL__REFUSAL_RANGE == (int)DICT_RANGE,
+_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_TYPE == (int)DICT_TYPE &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_RANGE == (int)DICT_RANGE,
                "so have refusals");
 
 /* ---- results ---- */
@@ -129,31 +144,43 @@ _Static_assert(WIRE_STEP_ANSWER_BYTES <= STEP_RESULT_BYTES, "it has room");
 bool step_returns_value(const Mcomp__V1__Step *step)
 {
     switch (step->step_case) {
-    case MCOMP__V1__STEP__STEP_DICT_PUT: return step->dict_put->want_before;
-    case MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY: return step->dict_put_keep_expiry->want_before;
-    case MCOMP__V1__STEP__STEP_DICT_REMOVE: return step->dict_remove->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_PUT:
+        return step->dict_put->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY:
+        return step->dict_put_keep_expiry->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_REMOVE:
+        return step->dict_remove->want_before;
     case MCOMP__V1__STEP__STEP_DICT_RENEW:
-    case MCOMP__V1__STEP__STEP_JOB_TAKE: return true;
-    default: return false;
+    case MCOMP__V1__STEP__STEP_JOB_TAKE:
+        return true;
+    default:
+        return false;
     }
 }
 
 static uint64_t step_payload_size(const Mcomp__V1__Step *step)
 {
-    bool is_put = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT || step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY; /* one union member */
+    /* one union member */
+    bool is_put = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT ||
+                  step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY;
     const Mcomp__V1__Value *value = is_put                                             ? step->dict_put->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
-                                    : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE ? step->job_put_unique->value
+                                    : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE
+                                        ? step->job_put_unique->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_LOG_APPEND ? step->log_append->value
-                                                                                       : NULL;
+                                                                                          : NULL;
     uint64_t key = is_put ? step->dict_put->key.len : 0;
     if (!value)
         return sizeof(uint64_t);
     switch (value->value_case) {
-    case MCOMP__V1__VALUE__VALUE_DATA: return key + value->data.len;
-    case MCOMP__V1__VALUE__VALUE_TEXT: return key + value->text.len;
-    case MCOMP__V1__VALUE__VALUE_JSON: return key + value->json.len;
-    default: return key + sizeof(uint64_t);
+    case MCOMP__V1__VALUE__VALUE_DATA:
+        return key + value->data.len;
+    case MCOMP__V1__VALUE__VALUE_TEXT:
+        return key + value->text.len;
+    case MCOMP__V1__VALUE__VALUE_JSON:
+        return key + value->json.len;
+    default:
+        return key + sizeof(uint64_t);
     }
 }
 
@@ -177,7 +204,8 @@ static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
-/** Like encode_answer(), with a faster, hand-written encoder for the fields of the common results: found, version, number and sum. */
+/** Like encode_answer(), with a faster, hand-written encoder for the fields of the common results: found, version,
+ *  number and sum. */
 static void encode_short_answer(const struct step *step, const Mcomp__V1__StepResult *result)
 {
     uint8_t *end = wire_put_step_record(step->answer, result);
@@ -237,23 +265,32 @@ static void encode(const struct step *step, const struct dict_step_result *answe
     encode_answer(step, &result);
 }
 
-enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err)
+enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step,
+                             struct err *err)
 {
-    bool is_job = (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT && message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
-                  message->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE || message->step_case == MCOMP__V1__STEP__STEP_JOB_CANCEL;
+    bool is_job = (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT &&
+                   message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
+                  message->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE ||
+                  message->step_case == MCOMP__V1__STEP__STEP_JOB_CANCEL;
     step->dict = (struct dict_step){0};
     step->job.kind = (enum job_step_kind)0;
-    enum mcomp_status code = is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);
+    enum mcomp_status code =
+        is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);
     if (code != MCOMP_OK)
         return code;
     step->structure = structure_ref_from_part(node, message->part);
-    step->structure.kind = is_job ? DICTIONARY_QUEUE : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
+    step->structure.kind = is_job                           ? DICTIONARY_QUEUE
+                           : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG
+                                                            : DICTIONARY_PLAIN;
     step->encode = is_job ? encode_job_result : encode;
     step->answer_bytes = STEP_RESULT_BYTES + (step_returns_value(message) ? DICT_VALUE_BYTES_MAX : 0);
     step->is_full = false;
     uint32_t value_bytes = is_job ? step->job.value.bytes : step->dict.value.bytes;
-    if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND || value_bytes <= long_value_max_bytes(node))
+    if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND ||
+        value_bytes <= long_value_max_bytes(node))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
-                   ". Use 2MiB or more", value_bytes, node->max_message, long_value_max_bytes(node));
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
+                   ". Use 2MiB or more",
+                   value_bytes, node->max_message, long_value_max_bytes(node));
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads and saves the clocks of the dictionaries and job queues in the segment. core/structures/dict_clock.h explains these clocks. Any thread. */
+/** Reads and saves the clocks of the dictionaries and job queues in the segment. core/structures/dict_clock.h explains
+ *  these clocks. Any thread. */
 #ifndef SERVER_STRUCTURES_STRUCTURE_CLOCK_H
 #define SERVER_STRUCTURES_STRUCTURE_CLOCK_H
 
@@ -10,18 +11,24 @@
 struct structure_time structure_time_of(const struct dict_clock *clock);
 
 /** Reads the clock. Does not check that the region holds a dictionary or queue, and never returns UNDONE. */
-MUST_CHECK enum segment_outcome structure_clock_read(const struct executor *executor, const struct structure_ref *structure, struct structure_time *time);
+MUST_CHECK enum segment_outcome structure_clock_read(const struct executor *executor,
+                                                     const struct structure_ref *structure,
+                                                     struct structure_time *time);
 
 /** Saves the clock in a transaction of its own, and reads it. Errors: as dictionary_read_header(). */
-MUST_CHECK enum segment_outcome structure_clock_save(const struct executor *executor, const struct structure_ref *structure, struct structure_time *time,
+MUST_CHECK enum segment_outcome structure_clock_save(const struct executor *executor,
+                                                     const struct structure_ref *structure, struct structure_time *time,
                                                      struct err *err);
 
-/** Reads the clock for a change. If the change stores a time, a stale clock is saved first. Errors: as dictionary_read_header(). */
-MUST_CHECK enum segment_outcome structure_clock_read_for_change(const struct executor *executor, const struct structure_ref *structure, bool stores_time,
+/** Reads the clock for a change. If the change stores a time, a stale clock is saved first. Errors: as
+ *  dictionary_read_header(). */
+MUST_CHECK enum segment_outcome structure_clock_read_for_change(const struct executor *executor,
+                                                                const struct structure_ref *structure, bool stores_time,
                                                                 struct structure_time *time, struct err *err);
 
-/** Saves every out-of-sync clock of the structures that were used since the server started. Otherwise a jump of the wall clock would count as elapsed time
- *  after the next reboot. Call this about once a second, outside the restore gate. Busy structures are left for the next call. */
+/** Saves every out-of-sync clock of the structures that were used since the server started. Otherwise a jump of the
+ *  wall clock would count as elapsed time after the next reboot. Call this about once a second, outside the restore
+ *  gate. Busy structures are left for the next call. */
 void structure_clock_sync_all(const struct executor *executor);
 
 #endif

@@ -12,19 +12,22 @@
 /* ---- one structure ---- */
 
 /** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
-static enum segment_outcome count_block(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint32_t block,
-                                        const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
+static enum segment_outcome count_block(const struct executor *executor, const struct structure_ref *structure,
+                                        const struct dict *dict, uint32_t block, const struct structure_time *time,
+                                        uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
 {
     struct copy_source source = {executor, structure->offset, SEGMENT_DONE};
-    const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(executor->node, time) : 0, !time->is_unused};
-    if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) != STRUCTURE_DAMAGED)
+    const struct structure_count_time when = {
+        time->now_us, dict->attempts ? job_queue_started_us(executor->node, time) : 0, !time->is_unused};
+    if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) !=
+        STRUCTURE_DAMAGED)
         return source.outcome;
     dict_lookup_set_damaged(executor, structure->offset + dict_block_offset(dict, block), err);
     return SEGMENT_UNDONE;
 }
 
-enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict,
-                                     struct structure_usage *usage, struct err *err)
+enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure,
+                                     const struct dict *dict, struct structure_usage *usage, struct err *err)
 {
     struct structure_time time;
     uint8_t *copy = malloc(DICT_BLOCK_BYTES);
@@ -45,18 +48,18 @@ enum segment_outcome structure_count(const struct executor *executor, const stru
 
 /** Progress of counting the structure that has the same index in the structure table. */
 struct count_progress {
-    uint64_t id, offset;                 /* Identifies the structure. The id is 0 if the slot is unused. */
-    uint32_t block;                      /* Next block to count. */
-    bool is_known;                       /* `complete` holds a complete count. */
+    uint64_t id, offset; /* Identifies the structure. The id is 0 if the slot is unused. */
+    uint32_t block;      /* Next block to count. */
+    bool is_known;       /* `complete` holds a complete count. */
     struct structure_counts part, complete;
 };
 
 struct structure_counter {
-    uint64_t count_ns, pause_ns;         /* Time budget of one call, and minimum pause between calls. Constant. */
-    pthread_mutex_t lock;                /* Protects the fields below. */
+    uint64_t count_ns, pause_ns; /* Time budget of one call, and minimum pause between calls. Constant. */
+    pthread_mutex_t lock;        /* Protects the fields below. */
     struct count_progress tallies[STRUCTURES_MAX];
-    uint32_t next;                       /* Index of the structure to count next. */
-    uint64_t counted_ns;                 /* Time of the last count, or 0. */
+    uint32_t next;       /* Index of the structure to count next. */
+    uint64_t counted_ns; /* Time of the last count, or 0. */
     uint8_t copy[DICT_BLOCK_BYTES];
 };
 
@@ -77,7 +80,8 @@ void structure_counter_close(struct structure_counter *counter)
 }
 
 /** Counts a log, which needs only the headers of its oldest and newest block. */
-static void count_log(const struct executor *executor, const struct structure_ref *structure, struct count_progress *tally)
+static void count_log(const struct executor *executor, const struct structure_ref *structure,
+                      struct count_progress *tally)
 {
     struct structure_usage state;
     struct err err;
@@ -86,13 +90,15 @@ static void count_log(const struct executor *executor, const struct structure_re
     if (outcome != SEGMENT_DONE && !is_damaged)
         return;
     tally->is_known = true;
-    tally->complete = (struct structure_counts){.address = executor->node->base + structure->offset, .is_log = true, .is_damaged = is_damaged};
+    tally->complete = (struct structure_counts){
+        .address = executor->node->base + structure->offset, .is_log = true, .is_damaged = is_damaged};
     if (!is_damaged)
         tally->complete.usage = state;
 }
 
 /** Continues counting one structure until it is complete or end_ns has passed. Counts at least one block. */
-static void count_structure(struct structure_counter *counter, const struct executor *executor, uint32_t index, uint64_t end_ns)
+static void count_structure(struct structure_counter *counter, const struct executor *executor, uint32_t index,
+                            uint64_t end_ns)
 {
     struct structure_table *table = executor->node->structures;
     struct count_progress *tally = &counter->tallies[index];
@@ -103,14 +109,16 @@ static void count_structure(struct structure_counter *counter, const struct exec
         tally->id = 0;
         return;
     }
-    const struct structure_ref structure = {.offset = record.offset, .length = record.length, .id = record.id, .kind = DICTIONARY_ANY};
+    const struct structure_ref structure = {
+        .offset = record.offset, .length = record.length, .id = record.id, .kind = DICTIONARY_ANY};
     if (tally->id != structure.id || tally->offset != structure.offset)
         *tally = (struct count_progress){.id = structure.id, .offset = structure.offset};
     enum segment_outcome outcome = dictionary_read_header(executor, &structure, &dict, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
         tally->complete.address = executor->node->base + structure.offset;
         tally->complete.is_damaged = tally->is_known = true;
-    } else if (outcome == SEGMENT_UNDONE) { /* The dictionary was deleted or has grown. A grown one is registered again on its next use. */
+    } else if (outcome == SEGMENT_UNDONE) {
+        /* The dictionary was deleted or has grown. A grown one is registered again on its next use. */
         structure_table_remove(table, index, structure.id);
         tally->id = 0;
     }
@@ -124,9 +132,11 @@ static void count_structure(struct structure_counter *counter, const struct exec
     if (structure_clock_read(executor, &structure, &time) != SEGMENT_DONE)
         return;
     if (tally->block == 0)
-        tally->part = (struct structure_counts){.address = executor->node->base + structure.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
+        tally->part = (struct structure_counts){
+            .address = executor->node->base + structure.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
     do {
-        tally->part.is_damaged |= count_block(executor, &structure, &dict, tally->block, &time, counter->copy, &tally->part.usage, &err) == SEGMENT_UNDONE;
+        tally->part.is_damaged |= count_block(executor, &structure, &dict, tally->block, &time, counter->copy,
+                                              &tally->part.usage, &err) == SEGMENT_UNDONE;
     } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
     if (tally->block < dict.used)
         return;
@@ -136,7 +146,8 @@ static void count_structure(struct structure_counter *counter, const struct exec
     tally->block = 0;
 }
 
-size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX])
+size_t structure_counter_run(struct structure_counter *counter, const struct node *node,
+                             struct structure_counts list[STRUCTURES_MAX])
 {
     const struct executor executor = {.node = node, .may_sleep = true};
     struct structure_record record;
@@ -152,7 +163,8 @@ size_t structure_counter_run(struct structure_counter *counter, const struct nod
     counter->counted_ns = is_due ? now_ns : counter->counted_ns;
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
         const struct count_progress *tally = &counter->tallies[i];
-        if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &record) || record.id != tally->id)
+        if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &record) ||
+            record.id != tally->id)
             continue;
         list[count] = tally->complete;
         list[count++].refused = record.refused;

@@ -17,19 +17,22 @@ struct structure_counts {
 };
 
 /** Counts the entries of a dictionary or the jobs of a queue, one block at a time. */
-MUST_CHECK enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict,
-                                                struct structure_usage *usage, struct err *err);
+MUST_CHECK enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure,
+                                                const struct dict *dict, struct structure_usage *usage,
+                                                struct err *err);
 
-/** Counts all structures for the metrics. Each call takes a bounded time, so large structures take several calls. Thread-safe. Outlives server restarts
- *  within the process. */
+/** Counts all structures for the metrics. Each call takes a bounded time, so large structures take several calls.
+ *  Thread-safe. Outlives server restarts within the process. */
 struct structure_counter;
 
-/** Creates a counter, or returns NULL if memory runs out. A call counts for about count_ns, but at least one block. Calls within pause_ns of it do not
- *  count. */
+/** Creates a counter, or returns NULL if memory runs out. A call counts for about count_ns, but at least one block.
+ *  Calls within pause_ns of it do not count. */
 struct structure_counter *structure_counter_open(uint64_t count_ns, uint64_t pause_ns);
 void structure_counter_close(struct structure_counter *counter); /* Accepts NULL. */
 
-/** Continues counting, unless the last count was too recent. Copies the latest complete counts of each structure to `list`, and returns their number. */
-size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX]);
+/** Continues counting, unless the last count was too recent. Copies the latest complete counts of each structure to
+ *  `list`, and returns their number. */
+size_t structure_counter_run(struct structure_counter *counter, const struct node *node,
+                             struct structure_counts list[STRUCTURES_MAX]);
 
 #endif

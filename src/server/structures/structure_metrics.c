@@ -19,14 +19,20 @@ static void write_capacity(FILE *out, const struct config *config, struct region
     directory->added_nodes = nodes - config->nodes;
     for (uint32_t i = 0; i < nodes; i++)
         free_bytes += region_free_bytes(directory, i);
-    fprintf(out, "# HELP mcomp_capacity_bytes Memory of the nodes that dictionaries and queues may grow into.\n# TYPE mcomp_capacity_bytes gauge\n"
-            "mcomp_capacity_bytes %" PRIu64 "\n", nodes * config->segment_size);
-    fprintf(out, "# HELP mcomp_capacity_free_bytes The part of it that belongs to no region.\n# TYPE mcomp_capacity_free_bytes gauge\n"
-            "mcomp_capacity_free_bytes %" PRIu64 "\n", free_bytes);
+    fprintf(
+        out,
+        "# HELP mcomp_capacity_bytes Memory of the nodes that dictionaries and queues may grow into.\n# TYPE mcomp_capacity_bytes gauge\n"
+        "mcomp_capacity_bytes %" PRIu64 "\n",
+        nodes * config->segment_size);
+    fprintf(
+        out,
+        "# HELP mcomp_capacity_free_bytes The part of it that belongs to no region.\n# TYPE mcomp_capacity_free_bytes gauge\n"
+        "mcomp_capacity_free_bytes %" PRIu64 "\n",
+        free_bytes);
 }
 
-/** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are counted even if no client has used them
- *  yet. */
+/** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are
+ *  counted even if no client has used them yet. */
 static void write_names(FILE *out, const struct node *node)
 {
     const struct executor executor = {.node = node, .may_sleep = true};
@@ -41,16 +47,21 @@ static void write_names(FILE *out, const struct node *node)
         return;
     write_capacity(out, node->config, &directory);
     quota_metrics_put(out, &directory);
-    fputs("# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n", out);
+    fputs(
+        "# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n",
+        out);
     for (size_t i = 0; i < directory.count; i++) {
         const struct region_entry *entry = &directory.entries[i];
         const struct mcomp_region_info *region = &entry->info;
         if (entry->state != REGION_IN_USE || !region_is_structure_name(region->name))
             continue;
-        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* Names need no escaping. */
-        const struct structure_ref structure = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
+        /* Names need no escaping. */
+        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name);
+        const struct structure_ref structure = {
+            .offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;
-        if (region->address >= node->base && region->bytes >= DICT_HEADER_BYTES && region->address + region->bytes <= node->base + node->size)
+        if (region->address >= node->base && region->bytes >= DICT_HEADER_BYTES &&
+            region->address + region->bytes <= node->base + node->size)
             (void)!dictionary_read_header(&executor, &structure, &dict, &err);
     }
     region_directory_free(&directory);
@@ -73,7 +84,11 @@ static uint64_t get_damaged(const struct structure_counts *counts)
     return counts->is_damaged;
 }
 
-#define GETTER(member) static uint64_t get_##member(const struct structure_counts *counts) { return counts->usage.member; }
+#define GETTER(member)                                                  \
+    static uint64_t get_##member(const struct structure_counts *counts) \
+    {                                                                   \
+        return counts->usage.member;                                    \
+    }
 GETTER(entries)
 GETTER(used_bytes)
 GETTER(room_bytes)
@@ -87,9 +102,11 @@ static void write_job_counts(FILE *out, const struct structure_counts *list, siz
         const struct {
             const char *state;
             uint64_t count;
-        } states[] = {{"waiting", jobs->waiting}, {"delayed", jobs->delayed}, {"taken", jobs->taken}, {"failed", jobs->failed}};
+        } states[] = {
+            {"waiting", jobs->waiting}, {"delayed", jobs->delayed}, {"taken", jobs->taken}, {"failed", jobs->failed}};
         for (size_t at = 0; list[i].is_queue && at < sizeof states / sizeof *states; at++)
-            fprintf(out, "mcomp_queue_jobs{address=\"0x%08" PRIx64 "\",state=\"%s\"} %" PRIu64 "\n", list[i].address, states[at].state, states[at].count);
+            fprintf(out, "mcomp_queue_jobs{address=\"0x%08" PRIx64 "\",state=\"%s\"} %" PRIu64 "\n", list[i].address,
+                    states[at].state, states[at].count);
     }
 }
 
@@ -99,7 +116,8 @@ void structure_metrics_put(FILE *out, const struct node *node, struct structure_
         const char *name, *type, *help;
         uint64_t (*get)(const struct structure_counts *counts);
     } families[] = {
-        {"mcomp_structure_entries", "gauge", "Entries of dictionaries, caches and logs, and jobs of queues.", get_entries},
+        {"mcomp_structure_entries", "gauge", "Entries of dictionaries, caches and logs, and jobs of queues.",
+         get_entries},
         {"mcomp_structure_used_bytes", "gauge", "Memory that they use.", get_used_bytes},
         {"mcomp_structure_room_bytes", "gauge", "Memory that there is for them.", get_room_bytes},
         {"mcomp_structure_dropped_total", "counter", "Entries that caches and logs dropped to make room.", get_dropped},
@@ -113,7 +131,8 @@ void structure_metrics_put(FILE *out, const struct node *node, struct structure_
         const char *name = families[family].name;
         fprintf(out, "# HELP %s %s\n# TYPE %s %s\n", name, families[family].help, name, families[family].type);
         for (size_t i = 0; i < count; i++)
-            fprintf(out, "%s{address=\"0x%08" PRIx64 "\",kind=\"%s\"} %" PRIu64 "\n", name, list[i].address, kind_of(&list[i]), families[family].get(&list[i]));
+            fprintf(out, "%s{address=\"0x%08" PRIx64 "\",kind=\"%s\"} %" PRIu64 "\n", name, list[i].address,
+                    kind_of(&list[i]), families[family].get(&list[i]));
     }
     if (count > 0)
         write_job_counts(out, list, count);

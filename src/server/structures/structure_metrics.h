@@ -7,7 +7,8 @@
 
 #include "server/structures/structure_count.h"
 
-/** Writes the metrics of this node's structures, labelled by address, and their names if this node holds the region directory. The node must be serving. */
+/** Writes the metrics of this node's structures, labelled by address, and their names if this node holds the region
+ *  directory. The node must be serving. */
 void structure_metrics_put(FILE *out, const struct node *node, struct structure_counter *counter);
 
 #endif

@@ -14,7 +14,7 @@ struct slot {
 };
 
 struct structure_table {
-    pthread_mutex_t lock; /* Held to add or remove an entry, or to change its length. */
+    pthread_mutex_t lock;                /* Held to add or remove an entry, or to change its length. */
     _Atomic uint64_t first_queue_use_us; /* Uptime at which a job queue was first used, or 0. */
     struct slot slots[STRUCTURES_MAX];
 };
@@ -42,8 +42,8 @@ static void store_relaxed(_Atomic uint64_t *value, uint64_t to)
     atomic_store_explicit(value, to, memory_order_relaxed);
 }
 
-/** Returns a structure's slot if `match_id` is its id, or a free slot for it if `match_id` is 0. The offset is part of the key, because a copy of a region
- *  has the same id. */
+/** Returns a structure's slot if `match_id` is its id, or a free slot for it if `match_id` is 0. The offset is part of
+ *  the key, because a copy of a region has the same id. */
 static struct slot *find_slot(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t match_id)
 {
     for (uint32_t i = 0; i < PROBES; i++) {
@@ -84,7 +84,8 @@ bool structure_table_register(struct structure_table *table, uint64_t id, uint64
     return true;
 }
 
-void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch)
+void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length,
+                                    uint64_t epoch)
 {
     if (!table || id == 0)
         return;
@@ -108,7 +109,8 @@ uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t
     if (!table)
         return 0;
     uint64_t first_us = load_relaxed(&table->first_queue_use_us);
-    return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us : first_us;
+    return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us
+                                                                                                             : first_us;
 }
 
 void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset)
@@ -124,7 +126,8 @@ bool structure_table_get(struct structure_table *table, uint32_t index, struct s
     if (load_relaxed(&slot->id) == 0)
         return false;
     pthread_mutex_lock(&table->lock);
-    *record = (struct structure_record){load_relaxed(&slot->id), load_relaxed(&slot->offset), load_relaxed(&slot->length), load_relaxed(&slot->refused)};
+    *record = (struct structure_record){load_relaxed(&slot->id), load_relaxed(&slot->offset),
+                                        load_relaxed(&slot->length), load_relaxed(&slot->refused)};
     pthread_mutex_unlock(&table->lock);
     return record->id != 0;
 }

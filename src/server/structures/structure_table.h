@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Registry of the structures that clients use on this node, for metrics (structure_count.h). Registering a known structure reads one cache line. */
+/** Registry of the structures that clients use on this node, for metrics (structure_count.h). Registering a known
+ *  structure reads one cache line. */
 #ifndef SERVER_STRUCTURES_STRUCTURE_TABLE_H
 #define SERVER_STRUCTURES_STRUCTURE_TABLE_H
 
@@ -24,12 +25,14 @@ void structure_table_close(struct structure_table *table); /* Accepts NULL, as d
 bool structure_table_register(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length);
 
 /** Registers a structure whose length a client has just looked up, in this region epoch. */
-void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch);
+void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length,
+                                    uint64_t epoch);
 
 /** Returns true if the structure's length was looked up in this region epoch, or if the structure is not registered. */
 bool structure_table_is_confirmed(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch);
 
-/** Returns the uptime that was passed to the first call, which is when this server began to serve job queues. Returns 0 if `table` is NULL. */
+/** Returns the uptime that was passed to the first call, which is when this server began to serve job queues. Returns 0
+ *  if `table` is NULL. */
 uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us);
 
 /** Counts a change that the structure refused for lack of space. */

@@ -9,11 +9,12 @@
 #include "server/conn/tenants.h"
 #include "server/structures/multi_step.h"
 
-#define RESULT_HEADER_BYTES 192u /* Size of a response without data or failed compares, or with one of the error messages below. */
-#define PREFETCHED_RANGES 4u /* Ranges prefetched per transaction. CPUs track only a few misses at once. */
-#define PREFETCH_BYTES 64u   /* Cache line size. */
-#define COMPARE_CHUNK_BYTES 512u     /* Bytes of a compare that are checked at a time. */
-#define FAILED_BYTES 4u /* Overhead of a failed compare in a response: its index and a length prefix. */
+/* Size of a response without data or failed compares, or with one of the error messages below. */
+#define RESULT_HEADER_BYTES 192u
+#define PREFETCHED_RANGES 4u     /* Ranges prefetched per transaction. CPUs track only a few misses at once. */
+#define PREFETCH_BYTES 64u       /* Cache line size. */
+#define COMPARE_CHUNK_BYTES 512u /* Bytes of a compare that are checked at a time. */
+#define FAILED_BYTES 4u          /* Overhead of a failed compare in a response: its index and a length prefix. */
 
 /* ---- sizes and items ---- */
 
@@ -48,20 +49,23 @@ uint64_t list_reply_size(const struct wire_request *request UNUSED)
 uint64_t items_reply_size(const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
-    uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + max_mismatch_bytes(txn), answer = wire_txn_answer_bytes(txn);
+    uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + max_mismatch_bytes(txn),
+             answer = wire_txn_answer_bytes(txn);
     return RESULT_HEADER_BYTES + (failed > answer ? failed : answer) + txn->more_count;
 }
 
 uint64_t multi_reply_size(const struct wire_request *request)
 {
-    return WIRE_HEADER_BYTES + request->txn->length[TXN_ITEM_READ] + request->txn->of_kind[TXN_ITEM_READ] * WIRE_READ_HEADER_BYTES;
+    return WIRE_HEADER_BYTES + request->txn->length[TXN_ITEM_READ] +
+           request->txn->of_kind[TXN_ITEM_READ] * WIRE_READ_HEADER_BYTES;
 }
 
 /** Fills in `items` for an Execute or Prepare, except for the result buffer. Returns false if out of memory. */
 static bool build_items(const struct executor *executor, const struct wire_txn *txn, struct segment_items *items)
 {
     uint32_t compares = txn->of_kind[TXN_ITEM_COMPARE];
-    *items = (struct segment_items){.items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
+    *items = (struct segment_items){
+        .items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
     if (compares > 0)
         items->differences = arena_alloc(executor->arena, compares * sizeof *items->differences);
     return compares == 0 || items->differences;
@@ -85,8 +89,8 @@ _Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED ==
                "so have outcomes");
 
 /** Adds the failed compares and the bytes that they found to the result. Returns false if out of memory. */
-static bool add_failed_compares(const struct txn_sessions_result *outcome_record, const struct segment_items *items, struct arena *arena,
-                                struct wire_txn_result *result)
+static bool add_failed_compares(const struct txn_sessions_result *outcome_record, const struct segment_items *items,
+                                struct arena *arena, struct wire_txn_result *result)
 {
     uint32_t count = outcome_record->fresh ? items->difference_count : 1;
     MC_ASSERT(count > 0);
@@ -95,7 +99,8 @@ static bool add_failed_compares(const struct txn_sessions_result *outcome_record
     if (!result->failed || !result->found)
         return false;
     result->failed_count = result->found_count = count;
-    result->failed[0] = outcome_record->answer.failed_compare; /* a recorded outcome retains only the index of the first failed compare */
+    /* a recorded outcome retains only the index of the first failed compare */
+    result->failed[0] = outcome_record->answer.failed_compare;
     result->found[0] = (struct wire_blob){0};
     for (uint32_t i = 0; outcome_record->fresh && i < count; i++) {
         const struct segment_difference *difference = &items->differences[i];
@@ -105,7 +110,8 @@ static bool add_failed_compares(const struct txn_sessions_result *outcome_record
     return true;
 }
 
-static enum execute_result put_result(const struct node *node, const struct wire_request *request, struct reply *reply, const struct wire_txn_result *result)
+static enum execute_result put_result(const struct node *node, const struct wire_request *request, struct reply *reply,
+                                      const struct wire_txn_result *result)
 {
     size_t bytes = wire_txn_result_frame_bytes(request->id, result);
     reply->aborted = result->outcome != TXN_COMMITTED && result->outcome != TXN_PREPARED;
@@ -122,7 +128,8 @@ static enum execute_result put_result(const struct node *node, const struct wire
     return reply_end(reply, at + result->answer.bytes);
 }
 
-/** Writes the header of a successful reply in advance, so that the segment can put the results directly after it. Returns where they go. */
+/** Writes the header of a successful reply in advance, so that the segment can put the results directly after it.
+ *  Returns where they go. */
 static uint8_t *put_success_header(const struct wire_request *request, uint8_t *out)
 {
     enum txn_says outcome = request->op == WIRE_OP_EXECUTE ? TXN_COMMITTED : TXN_PREPARED;
@@ -131,7 +138,8 @@ static uint8_t *put_success_header(const struct wire_request *request, uint8_t *
 
 static bool is_fresh_success(const struct txn_sessions_result *outcome_record)
 {
-    return outcome_record->fresh && (outcome_record->answer.says == TXN_COMMITTED || outcome_record->answer.says == TXN_PREPARED);
+    return outcome_record->fresh &&
+           (outcome_record->answer.says == TXN_COMMITTED || outcome_record->answer.says == TXN_PREPARED);
 }
 
 /* ---- execution ---- */
@@ -160,8 +168,10 @@ static bool has_items(const struct wire_request *request)
     return request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE;
 }
 
-/** Adds the recorded result data, if the request wants it. Reports TXN_STALE if that has been discarded. The session must be locked. */
-static void add_recorded_answer(const struct node *node, const struct wire_request *request, struct wire_txn_result *result)
+/** Adds the recorded result data, if the request wants it. Reports TXN_STALE if that has been discarded. The session
+ *  must be locked. */
+static void add_recorded_answer(const struct node *node, const struct wire_request *request,
+                                struct wire_txn_result *result)
 {
     const struct wire_txn *txn = request->txn;
     if (!has_items(request) && !txn->want_answer)
@@ -183,33 +193,40 @@ static enum execute_result put_step_refusal(const struct wire_request *request, 
 }
 
 /** Replies with the transaction's outcome, whether new or previously recorded. */
-static ALWAYS_INLINE enum execute_result put_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply,
-                                               const struct segment_items *items, const struct txn_sessions_result *outcome_record)
+static ALWAYS_INLINE enum execute_result put_outcome(const struct executor *executor,
+                                                     const struct wire_request *request, struct reply *reply,
+                                                     const struct segment_items *items,
+                                                     const struct txn_sessions_result *outcome_record)
 {
     if (items && is_fresh_success(outcome_record))
         return reply_end(reply, items->answer + wire_txn_answer_bytes(request->txn));
-    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE && outcome_record->answer.failed_compare & STEP_REFUSAL)
+    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE &&
+        outcome_record->answer.failed_compare & STEP_REFUSAL)
         return put_step_refusal(request, reply, outcome_record->answer.failed_compare);
-    struct wire_txn_result result = {.outcome = (int)outcome_record->answer.says, .reason = (int)outcome_record->answer.reason};
+    struct wire_txn_result result = {.outcome = (int)outcome_record->answer.says,
+                                     .reason = (int)outcome_record->answer.reason};
     if (outcome_record->answer.says == TXN_PREPARED || outcome_record->answer.says == TXN_COMMITTED)
         add_recorded_answer(executor->node, request, &result);
-    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE && !add_failed_compares(outcome_record, items,
-                                                                                                                            executor->arena, &result))
+    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE &&
+        !add_failed_compares(outcome_record, items, executor->arena, &result))
         return reply_fail_memory(executor->node, request, reply);
     return put_result(executor->node, request, reply, &result);
 }
 
 /** Executes a transaction message and writes the reply. The session must be locked. */
-static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct txn_request *work,
-                                const struct refusal *refusal)
+static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply, const struct txn_request *work,
+                                      const struct refusal *refusal)
 {
     const struct node *node = executor->node;
     struct txn_sessions_result outcome_record;
-    enum segment_outcome outcome = txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
+    enum segment_outcome outcome =
+        txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
     if (outcome != SEGMENT_DONE)
         return reply_defer(reply, outcome);
     if (outcome_record.later)
-        return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the transaction's Prepare may still arrive; ask again");
+        return reply_fail(node, request, reply, MCOMP_UNAVAILABLE,
+                          "the transaction's Prepare may still arrive; ask again");
     if (outcome_record.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(node->sessions, work->id.session, reply->caller->connection, has_items(request));
     if (refusal && outcome_record.fresh)
@@ -233,8 +250,8 @@ enum execute_result reply_no_session(const struct node *node, const struct wire_
 }
 
 /** Executes a message for a transaction that has an ID. */
-static enum execute_result run_message(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct segment_items *items,
-                                 const struct refusal *refusal)
+static enum execute_result run_message(const struct executor *executor, const struct wire_request *request,
+                                       struct reply *reply, struct segment_items *items, const struct refusal *refusal)
 {
     const struct node *node = executor->node;
     const struct wire_txn *txn = request->txn;
@@ -255,7 +272,8 @@ static enum execute_result run_message(const struct executor *executor, const st
 }
 
 /** Applies one decision, and stores the transaction's outcome in *outcome_code. */
-static enum execute_result apply_decision(const struct executor *executor, struct reply *reply, const struct txn_request *work, uint8_t *outcome_code)
+static enum execute_result apply_decision(const struct executor *executor, struct reply *reply,
+                                          const struct txn_request *work, uint8_t *outcome_code)
 {
     const struct node *node = executor->node;
     uint32_t session = work->id.session;
@@ -265,7 +283,8 @@ static enum execute_result apply_decision(const struct executor *executor, struc
         return EXECUTED_DONE;
     if (!lock_session(executor, session))
         return EXECUTED_WORKER;
-    enum segment_outcome outcome = txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
+    enum segment_outcome outcome =
+        txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
     if (outcome == SEGMENT_DONE && outcome_record.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(node->sessions, session, reply->caller->connection, false);
     segment_session_unlock(node->segment, session);
@@ -275,9 +294,10 @@ static enum execute_result apply_decision(const struct executor *executor, struc
     return EXECUTED_DONE;
 }
 
-/** Executes a Decide for several transactions. If one is blocked, the whole request is retried later, which is safe because decisions are
- *  idempotent. */
-static enum execute_result run_decisions(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+/** Executes a Decide for several transactions. If one is blocked, the whole request is retried later, which is safe
+ *  because decisions are idempotent. */
+static enum execute_result run_decisions(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply)
 {
     const struct node *node = executor->node;
     const struct wire_txn *txn = request->txn;
@@ -295,12 +315,14 @@ static enum execute_result run_decisions(const struct executor *executor, const 
     return executed == EXECUTED_DONE ? put_result(node, request, reply, &result) : executed;
 }
 
-static enum execute_result run_without_session(const struct executor *executor, const struct wire_request *request, struct reply *reply,
-                                               struct segment_items *items)
+static enum execute_result run_without_session(const struct executor *executor, const struct wire_request *request,
+                                               struct reply *reply, struct segment_items *items)
 {
     struct txn_sessions_result outcome_record;
-    enum segment_outcome outcome = txn_sessions_execute_once(executor->node->sessions, executor->writer, executor->may_sleep, items, &outcome_record);
-    return outcome == SEGMENT_DONE ? put_outcome(executor, request, reply, items, &outcome_record) : reply_defer(reply, outcome);
+    enum segment_outcome outcome = txn_sessions_execute_once(executor->node->sessions, executor->writer,
+                                                             executor->may_sleep, items, &outcome_record);
+    return outcome == SEGMENT_DONE ? put_outcome(executor, request, reply, items, &outcome_record)
+                                   : reply_defer(reply, outcome);
 }
 
 bool txn_is_new(const struct node *node, const struct lane_id *id)
@@ -313,8 +335,8 @@ bool txn_is_new(const struct node *node, const struct lane_id *id)
     return view.generation == id->generation && view.sequence < id->sequence;
 }
 
-/** Finds the first word that differs from what the compare expects, and describes it in `wait`. Returns false if there is none, or if the
- *  range cannot be read now. */
+/** Finds the first word that differs from what the compare expects, and describes it in `wait`. Returns false if there
+ *  is none, or if the range cannot be read now. */
 static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_condition *wait)
 {
     uint8_t found[COMPARE_CHUNK_BYTES];
@@ -340,7 +362,8 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
     return false;
 }
 
-/** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. It never waits for bytes that may be hidden. */
+/** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. It never waits for
+ *  bytes that may be hidden. */
 static bool has_to_wait(const struct executor *executor, const struct wire_txn *txn, struct wait_condition *wait)
 {
     const struct node *node = executor->node;
@@ -371,13 +394,15 @@ enum execute_result run_items(const struct executor *executor, const struct wire
             return reply_fail_memory(executor->node, request, reply);
         items.answer = put_success_header(request, reply->at);
         items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
-        executed = request->txn->has_id ? run_message(executor, request, reply, &items, NULL) : run_without_session(executor, request, reply, &items);
-    } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* lost a race with another transaction */
+        executed = request->txn->has_id ? run_message(executor, request, reply, &items, NULL)
+                                        : run_without_session(executor, request, reply, &items);
+    } while (items.waits && executed == EXECUTED_WAIT &&
+             items.difference_count > 0); /* lost a race with another transaction */
     return executed;
 }
 
-enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
-                                       const char *text)
+enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request,
+                                       struct reply *reply, enum mcomp_status status, const char *text)
 {
     if (!request->txn->has_id)
         return reply_fail(executor->node, request, reply, status, text);
@@ -385,28 +410,34 @@ enum execute_result reject_transaction(const struct executor *executor, const st
 }
 
 /** Executes a Decide or a Resolve. */
-enum execute_result run_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_outcome(const struct executor *executor, const struct wire_request *request,
+                                struct reply *reply)
 {
-    return request->txn->more_count ? run_decisions(executor, request, reply) : run_message(executor, request, reply, NULL, NULL);
+    return request->txn->more_count ? run_decisions(executor, request, reply)
+                                    : run_message(executor, request, reply, NULL, NULL);
 }
 
 enum execute_result run_multi(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *txn = request->txn;
-    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
+    struct segment_items items = {
+        .items = txn->items, .count = txn->item_count, .base = executor->node->base, .filter = executor->filter};
     struct lane_view view;
     items.answer = arena_alloc(executor->arena, txn->length[TXN_ITEM_READ]);
     if (!items.answer)
         return reply_fail_memory(executor->node, request, reply);
-    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return reply_defer(reply, outcome);
-    return reply_end(reply, wire_put_multi_result(reply->at, request->id, txn->items, txn->of_kind[TXN_ITEM_READ], items.answer));
+    return reply_end(
+        reply, wire_put_multi_result(reply->at, request->id, txn->items, txn->of_kind[TXN_ITEM_READ], items.answer));
 }
 
 /* ---- sessions ---- */
 
-enum execute_result run_open_session(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_session(const struct executor *executor, const struct wire_request *request,
+                                     struct reply *reply)
 {
     const struct node *node = executor->node;
     Mcomp__V1__OpenSessionResult result = MCOMP__V1__OPEN_SESSION_RESULT__INIT;
@@ -415,14 +446,16 @@ enum execute_result run_open_session(const struct executor *executor, const stru
                                       .owner = reply->caller->owner,
                                       .tenant = reply->caller->tenant->number,
                                       .name = request->full->open_session->client.data};
-    enum mcomp_status code = txn_sessions_open_session(node->sessions, &client, &result.session, &result.generation, &err);
+    enum mcomp_status code =
+        txn_sessions_open_session(node->sessions, &client, &result.session, &result.generation, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
     result.lanes = LANES;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_SESSION, &result);
 }
 
-enum execute_result run_close_session(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+enum execute_result run_close_session(const struct executor *executor, const struct wire_request *request,
+                                      struct reply *reply)
 {
     const struct node *node = executor->node;
     const Mcomp__V1__CloseSession *close = request->full->close_session;
@@ -431,7 +464,8 @@ enum execute_result run_close_session(const struct executor *executor, const str
     if (txn_sessions_has_session(node->sessions, close->session)) {
         if (!lock_session(executor, close->session))
             return EXECUTED_WORKER;
-        enum mcomp_status code = txn_sessions_close_session(node->sessions, close->session, close->generation, reply->caller->owner, &err);
+        enum mcomp_status code =
+            txn_sessions_close_session(node->sessions, close->session, close->generation, reply->caller->owner, &err);
         segment_session_unlock(node->segment, close->session);
         if (code != MCOMP_OK)
             return reply_fail(node, request, reply, code, err.text);
@@ -442,7 +476,8 @@ enum execute_result run_close_session(const struct executor *executor, const str
 enum execute_result run_list(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     Mcomp__V1__ListTransactionsResult result = MCOMP__V1__LIST_TRANSACTIONS_RESULT__INIT;
-    void *memory = txn_sessions_list(executor->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
+    void *memory =
+        txn_sessions_list(executor->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
     if (!memory)
         return reply_fail_memory(executor->node, request, reply);
     enum execute_result executed = reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_TRANSACTIONS, &result);

@@ -38,9 +38,10 @@ struct in_doubt_txn {
 struct session_collection {
     uint32_t session;
     uint64_t generation; /* 0 until the session is first read. */
-    uint64_t active_ns;   /* Time of the client's last activity when collection started. */
+    uint64_t active_ns;  /* Time of the client's last activity when collection started. */
     struct collector collector;
-    struct lane_participant participants[GRID_NODES_MAX]; /* Participants of the transaction whose commit is being sent. */
+    /* Participants of the transaction whose commit is being sent. */
+    struct lane_participant participants[GRID_NODES_MAX];
 };
 
 struct txn_cleanup {
@@ -48,22 +49,22 @@ struct txn_cleanup {
     struct workers *workers; /* borrowed */
     uint32_t thread_index;
     uint32_t sessions;
-    struct ev_loop *loop;    /* owned */
+    struct ev_loop *loop; /* owned */
     ev_async wake;
     ev_timer tick;
     pthread_t thread;
     struct txn_peers peers;
-    _Atomic bool has_disconnects;          /* A connection with sessions has closed since the last scan. */
+    _Atomic bool has_disconnects;            /* A connection with sessions has closed since the last scan. */
     struct in_doubt_txn **in_doubt_by_lane;  /* owned; indexed by session * LANES + lane */
     LIST_HEAD(, in_doubt_txn) in_doubt_list; /* owned */
-    uint64_t scans;                         /* Number of scans so far. */
-    struct session_collection **collection; /* owned, as are its elements; indexed by session */
-    bool collecting;                        /* Some session is being collected. */
-    uint64_t next_search_ns;               /* When to search for abandoned sessions again. */
-    uint64_t oldest_found_ns;       /* Oldest prepare time found by the current scan. */
-    _Atomic uint64_t end_ns;        /* Deadline for the thread to exit, or UINT64_MAX if it is not stopping. */
+    uint64_t scans;                          /* Number of scans so far. */
+    struct session_collection **collection;  /* owned, as are its elements; indexed by session */
+    bool collecting;                         /* Some session is being collected. */
+    uint64_t next_search_ns;                 /* When to search for abandoned sessions again. */
+    uint64_t oldest_found_ns;                /* Oldest prepare time found by the current scan. */
+    _Atomic uint64_t end_ns;                 /* Deadline for the thread to exit, or UINT64_MAX if it is not stopping. */
     _Atomic uint32_t in_doubt;
-    _Atomic uint64_t oldest_ns;     /* Prepare time of the oldest prepared transaction, or UINT64_MAX. */
+    _Atomic uint64_t oldest_ns; /* Prepare time of the oldest prepared transaction, or UINT64_MAX. */
 };
 
 /* ---- transactions in doubt ---- */
@@ -75,7 +76,8 @@ static struct in_doubt_txn **in_doubt_slot(const struct txn_cleanup *cleanup, ui
 
 static bool same_id(const struct lane_id *a, const struct lane_id *b)
 {
-    return a->session == b->session && a->lane == b->lane && a->generation == b->generation && a->sequence == b->sequence;
+    return a->session == b->session && a->lane == b->lane && a->generation == b->generation &&
+           a->sequence == b->sequence;
 }
 
 /** Removes the transaction from the in-doubt list, without freeing it. */
@@ -91,7 +93,8 @@ static void remove_in_doubt(struct txn_cleanup *cleanup, struct in_doubt_txn *tx
 static void log_txn(const struct lane_id *id, const char *what)
 {
     char keys[128];
-    snprintf(keys, sizeof keys, "session=%" PRIu32 " lane=%" PRIu32 " sequence=%" PRIu64, id->session, id->lane, id->sequence);
+    snprintf(keys, sizeof keys, "session=%" PRIu32 " lane=%" PRIu32 " sequence=%" PRIu64, id->session, id->lane,
+             id->sequence);
     log_line(LOG_WARN, "txn", "resolve", keys, "%s", what);
 }
 
@@ -101,8 +104,10 @@ static void add_in_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, 
     const struct node *node = cleanup->node;
     struct err err;
     uint32_t count, self;
-    const struct lane_participant *participants = segment_lane_participants(node->segment, id->session, id->lane, &count);
-    if (participant_check(participants, count, node->number, config_node_count(node->config), id, &self, &err) != MCOMP_OK) {
+    const struct lane_participant *participants =
+        segment_lane_participants(node->segment, id->session, id->lane, &count);
+    if (participant_check(participants, count, node->number, config_node_count(node->config), id, &self, &err) !=
+        MCOMP_OK) {
         log_txn(id, "the record of its participants is damaged: it cannot be resolved");
         return;
     }
@@ -137,7 +142,8 @@ static void scan_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t la
             resolver_hurry(&txn->resolver, now_ns);
         return;
     }
-    if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) || txn_sessions_is_disconnected(cleanup->node->sessions, session))
+    if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) ||
+        txn_sessions_is_disconnected(cleanup->node->sessions, session))
         add_in_doubt(cleanup, &id, now_ns);
 }
 
@@ -155,7 +161,8 @@ static void scan_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
             scan_lane(cleanup, session, lane, frozen, now_ns);
             segment_session_unlock(segment, session);
         } else if (txn) {
-            txn->scan = cleanup->scans; /* another thread holds the session's lock, so keep the transaction until the next scan */
+            /* another thread holds the session's lock, so keep the transaction until the next scan */
+            txn->scan = cleanup->scans;
         }
     }
     atomic_store_explicit(&cleanup->oldest_ns, cleanup->oldest_found_ns, memory_order_relaxed);
@@ -174,7 +181,8 @@ static void apply_outcome(struct task *task, const struct executor *executor)
     struct in_doubt_txn *txn = (struct in_doubt_txn *)task;
     const struct node *node = executor->node;
     uint32_t writer = executor->writer;
-    struct txn_request work = {.message = txn->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = txn->id};
+    struct txn_request work = {.message = txn->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT,
+                               .id = txn->id};
     struct txn_sessions_result outcome_record;
     uint32_t ticket = restore_gate_enter(node->gate, writer);
     if (ticket) {
@@ -186,7 +194,9 @@ static void apply_outcome(struct task *task, const struct executor *executor)
         if (outcome_record.fresh)
             txn_sessions_count_cleanup(node->sessions, writer, false);
         if (txn->resolver.misused)
-            log_txn(&txn->id, "its client broke the protocol: another participant has a later transaction, or never received this one");
+            log_txn(
+                &txn->id,
+                "its client broke the protocol: another participant has a later transaction, or never received this one");
     }
     free(txn);
 }
@@ -201,7 +211,8 @@ static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn 
     workers_submit(cleanup->workers, &txn->task);
 }
 
-/** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other users' transactions. */
+/** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other
+ *  users' transactions. */
 static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
 {
     return tls_context_get_default() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
@@ -213,7 +224,8 @@ static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)
         uint32_t index;
         next = LIST_NEXT(txn, link);
         while (resolver_next(&txn->resolver, now_ns, &index)) {
-            const struct peer_call call = {.message = TXN_RESOLVE, .own = txn->id, .owner = owner_of(cleanup, txn->id.session), .index = index};
+            const struct peer_call call = {
+                .message = TXN_RESOLVE, .own = txn->id, .owner = owner_of(cleanup, txn->id.session), .index = index};
             txn_peers_send(&cleanup->peers, txn->participants[index].node, &call, &txn->participants[index].id, now_ns);
         }
         submit_if_resolved(cleanup, txn);
@@ -223,15 +235,18 @@ static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)
 /* ---- abandoned sessions ---- */
 
 /** Gives the collector the state of the lane that it asked for. The session must be locked. */
-static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_collection *collection, const struct lane_view *view, uint64_t now_ns)
+static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_collection *collection,
+                                   const struct lane_view *view, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
     uint32_t lane = collection->collector.lane, count = 0, self = 0;
     struct err err;
     if (view->state == LANE_COMMITTED) {
         const struct lane_id id = {collection->session, lane, view->generation, view->sequence};
-        const struct lane_participant *participants = segment_lane_participants(node->segment, collection->session, lane, &count);
-        if (count > 1 && participant_check(participants, count, node->number, config_node_count(node->config), &id, &self, &err) != MCOMP_OK) {
+        const struct lane_participant *participants =
+            segment_lane_participants(node->segment, collection->session, lane, &count);
+        if (count > 1 && participant_check(participants, count, node->number, config_node_count(node->config), &id,
+                                           &self, &err) != MCOMP_OK) {
             log_txn(&id, "the record of its participants is damaged: they are not notified");
             count = 0;
         }
@@ -241,7 +256,8 @@ static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_c
     collector_on_lane(&collection->collector, view, collection->participants, count, self, now_ns);
 }
 
-/** Advances the collection as far as possible without waiting for other nodes. Returns false once it has finished or was cancelled. */
+/** Advances the collection as far as possible without waiting for other nodes. Returns false once it has finished or
+ *  was cancelled. */
 static bool advance_collection(struct txn_cleanup *cleanup, struct session_collection *collection, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
@@ -260,17 +276,19 @@ static bool advance_collection(struct txn_cleanup *cleanup, struct session_colle
         if (!over) {
             pass_lane_to_collector(cleanup, collection, &view, now_ns);
             over = collector->done;
-            if (over && txn_sessions_close_session(node->sessions, collection->session, view.generation, 0, &err) == MCOMP_OK)
+            if (over &&
+                txn_sessions_close_session(node->sessions, collection->session, view.generation, 0, &err) == MCOMP_OK)
                 txn_sessions_count_cleanup(node->sessions, cleanup->thread_index, true);
         }
         segment_session_unlock(node->segment, collection->session);
     }
     uint32_t index;
     while (!over && collector_next(collector, now_ns, &index)) {
-        const struct peer_call call = {.message = TXN_COMMIT,
-                                       .own = {collection->session, collector->lane, collection->generation, collector->sequence},
-                                       .owner = owner_of(cleanup, collection->session),
-                                       .index = index};
+        const struct peer_call call = {
+            .message = TXN_COMMIT,
+            .own = {collection->session, collector->lane, collection->generation, collector->sequence},
+            .owner = owner_of(cleanup, collection->session),
+            .index = index};
         const struct lane_participant *to = &collection->participants[index];
         txn_peers_send(&cleanup->peers, to->node, &call, &to->id, now_ns);
     }
@@ -344,14 +362,15 @@ static void run_scan(struct txn_cleanup *cleanup)
         scan_prepared(cleanup, now_ns);
         send_queries(cleanup, now_ns);
         collect_all(cleanup, now_ns);
-        set_tick_rate(cleanup, !LIST_EMPTY(&cleanup->in_doubt_list) || cleanup->collecting || !txn_sessions_unwatch(cleanup->node->sessions));
+        set_tick_rate(cleanup, !LIST_EMPTY(&cleanup->in_doubt_list) || cleanup->collecting ||
+                                   !txn_sessions_unwatch(cleanup->node->sessions));
         restore_gate_leave(cleanup->node->gate, cleanup->thread_index, ticket);
     }
     txn_peers_tick(&cleanup->peers, now_ns);
 }
 
-/** Exits the loop if the server is stopping. First tries to resolve long transactions, since an older server would consider a segment with one in doubt
- *  damaged. */
+/** Exits the loop if the server is stopping. First tries to resolve long transactions, since an older server would
+ *  consider a segment with one in doubt damaged. */
 static void exit_if_done(struct txn_cleanup *cleanup)
 {
     uint64_t end_ns = atomic_load(&cleanup->end_ns);
@@ -440,8 +459,10 @@ static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *e
     cleanup->collection = calloc(cleanup->sessions, sizeof(struct session_collection *));
     cleanup->loop = ev_loop_new(EVFLAG_AUTO);
     if (!cleanup->in_doubt_by_lane || !cleanup->collection || !cleanup->loop)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop of the thread that resolves transactions");
-    enum mcomp_status code = txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                       "cannot create the event loop of the thread that resolves transactions");
+    enum mcomp_status code =
+        txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
     if (code != MCOMP_OK)
         return code;
     ev_async_init(&cleanup->wake, wake_cb);
@@ -454,13 +475,18 @@ static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *e
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread that resolves transactions");
 }
 
-enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node *node, struct workers *workers, uint32_t thread_index, struct err *err)
+enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node *node, struct workers *workers,
+                                    uint32_t thread_index, struct err *err)
 {
     struct txn_cleanup *cleanup = calloc(1, sizeof *cleanup);
     if (!cleanup)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the thread that resolves transactions");
-    *cleanup = (struct txn_cleanup){.node = node, .workers = workers, .thread_index = thread_index, .sessions = segment_session_limit(node->segment),
-                                    .end_ns = UINT64_MAX, .oldest_ns = UINT64_MAX};
+    *cleanup = (struct txn_cleanup){.node = node,
+                                    .workers = workers,
+                                    .thread_index = thread_index,
+                                    .sessions = segment_session_limit(node->segment),
+                                    .end_ns = UINT64_MAX,
+                                    .oldest_ns = UINT64_MAX};
     enum mcomp_status code = start_thread(cleanup, err);
     if (code == MCOMP_OK)
         *out = cleanup;

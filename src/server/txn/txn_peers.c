@@ -25,8 +25,8 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
         bool replicated = at->second_address.port != 0;
         char keys[32];
         snprintf(keys, sizeof keys, "node=%u", node);
-        log_line(LOG_WARN, "txn", "peer", keys, "transactions wait for the server at %s%s%s: %s", at->address.text, replicated ? " or " : "",
-                 replicated ? at->second_address.text : "", err->text);
+        log_line(LOG_WARN, "txn", "peer", keys, "transactions wait for the server at %s%s%s: %s", at->address.text,
+                 replicated ? " or " : "", replicated ? at->second_address.text : "", err->text);
     }
     if (peer->call)
         memset(peer->call, 0, PEER_CALLS_MAX * sizeof *peer->call);
@@ -35,16 +35,19 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 /* ---- responses ---- */
 
-static enum mcomp_status handle_hello(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+static enum mcomp_status handle_hello(struct txn_peers *peers, uint32_t node, const struct wire_response *response,
+                                      struct err *err)
 {
     if (response->status != MCOMP_OK || response->result != WIRE_OP_HELLO)
         return err_set(err, response->status == MCOMP_UNAVAILABLE ? MCOMP_UNAVAILABLE : MCOMP_FAILED_PRECONDITION,
-                       "it refuses connections from this node: %.*s", (int)response->message_bytes, response->message ? response->message : "");
+                       "it refuses connections from this node: %.*s", (int)response->message_bytes,
+                       response->message ? response->message : "");
     dialler_accept(&peers->dialler, node);
     return MCOMP_OK;
 }
 
-static enum mcomp_status handle_response(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+static enum mcomp_status handle_response(struct txn_peers *peers, uint32_t node, const struct wire_response *response,
+                                         struct err *err)
 {
     struct peer *peer = &peers->peer[node];
     struct peer_call *slot = peer->call ? &peer->call[response->id % PEER_CALLS_MAX] : NULL;
@@ -68,10 +71,11 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     if (!wire_response_decode(&response, body, bytes, &peers->arena))
         code = err_set(&err, MCOMP_INTERNAL, "invalid response");
     else if (response.id == 0) /* an error without a request id explains why the peer is about to close */
-        code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s", (int)response.message_bytes,
-                       response.message ? response.message : "");
+        code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s",
+                       (int)response.message_bytes, response.message ? response.message : "");
     else
-        code = (dialler_is_greeting(&peers->dialler, node) ? handle_hello : handle_response)(peers, node, &response, &err);
+        code =
+            (dialler_is_greeting(&peers->dialler, node) ? handle_hello : handle_response)(peers, node, &response, &err);
     if (code != MCOMP_OK)
         dialler_refuse(&peers->dialler, node, &err);
     arena_reset(&peers->arena);
@@ -114,16 +118,20 @@ static struct outgoing *build_request(const struct peer_call *call, const struct
     return out;
 }
 
-void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *remote_id, uint64_t now_ns)
+void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call,
+                    const struct lane_id *remote_id, uint64_t now_ns)
 {
-    MC_ASSERT(node < config_node_count(peers->config) && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
+    MC_ASSERT(node < config_node_count(peers->config) && node != peers->self &&
+              (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
     struct peer *peer = &peers->peer[node];
     struct peer_call numbered = *call;
-    if (dialler_is_backing_off(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
+    if (dialler_is_backing_off(&peers->dialler, node, now_ns) ||
+        (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
         return;
     numbered.id = peer->last_id + 1;
     struct peer_call *slot = &peer->call[numbered.id % PEER_CALLS_MAX];
-    if (slot->id != 0 || !feed_wait(peers->feed)) /* a decision must be durable or replicated here before other nodes apply it */
+    /* a decision must be durable or replicated here before other nodes apply it */
+    if (slot->id != 0 || !feed_wait(peers->feed))
         return;
     struct outgoing *out = build_request(&numbered, remote_id);
     if (!out)
@@ -150,10 +158,12 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer, void *arg,
-                                 struct feed *feed, struct err *err)
+enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self,
+                                 struct ev_loop *loop, peer_response_cb *answer, void *arg, struct feed *feed,
+                                 struct err *err)
 {
-    const struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed};
     peers->peer = calloc(GRID_NODES_MAX, sizeof *peers->peer);
     if (!peers->peer)

@@ -13,17 +13,18 @@
 #include "server/monitor/stats.h"
 
 #define EVICT_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
-#define REVOKED_NS UINT64_C(500000000) /* After this much idle time, a connected client is assumed to have received all its replies. */
+/* After this much idle time, a connected client is assumed to have received all its replies. */
+#define REVOKED_NS UINT64_C(500000000)
 #define SCARCE_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
 
 /** Volatile state of a session's client. */
 struct session_client {
     _Atomic uint64_t active_ns; /* Time of the last activity, or 0 if the session is unused. */
-    _Atomic uint64_t lost_ns;  /* When its connection closed, or 0. */
-    _Atomic uint64_t conn;     /* Number of the connection that used it last, or 0 if that has closed. */
-    _Atomic uint64_t owner;    /* Cached value of txn_sessions_owner(). */
-    _Atomic uint64_t tenant;   /* Tenant that opened it, or 0 if it was opened on another server. */
-    _Atomic bool revoked;      /* Needed by another tenant. It accepts no new transactions and is collected soon. */
+    _Atomic uint64_t lost_ns;   /* When its connection closed, or 0. */
+    _Atomic uint64_t conn;      /* Number of the connection that used it last, or 0 if that has closed. */
+    _Atomic uint64_t owner;     /* Cached value of txn_sessions_owner(). */
+    _Atomic uint64_t tenant;    /* Tenant that opened it, or 0 if it was opened on another server. */
+    _Atomic bool revoked;       /* Needed by another tenant. It accepts no new transactions and is collected soon. */
 };
 
 /** Prepares announced for the next transaction of a lane. */
@@ -44,25 +45,30 @@ struct txn_sessions {
     struct segment *segment; /* borrowed */
     void (*prepared)(void *arg);
     void *prepared_arg;
-    uint32_t sessions;       /* Maximum number of sessions. */
-    struct session_client *clients; /* owned; one per session */
+    uint32_t sessions;                 /* Maximum number of sessions. */
+    struct session_client *clients;    /* owned; one per session */
     struct expected_prepare *expected; /* owned; one per lane */
     uint32_t threads;
-    struct txn_counters *counts;   /* owned; one per thread */
+    struct txn_counters *counts; /* owned; one per thread */
     _Atomic uint64_t refused_ns; /* When a client last found no free session, or 0. */
     _Alignas(64) _Atomic bool watched;
 };
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t threads, struct err *err)
+enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t threads,
+                                    struct err *err)
 {
     struct txn_sessions *sessions = aligned_alloc(_Alignof(struct txn_sessions), sizeof *sessions);
     uint32_t limit = segment_session_limit(segment);
     if (sessions)
-        *sessions = (struct txn_sessions){.segment = segment, .sessions = limit, .clients = calloc(limit, sizeof *sessions->clients),
-                                          .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected), .threads = threads,
-                                          .counts = aligned_alloc(_Alignof(struct txn_counters), threads * sizeof *sessions->counts)};
+        *sessions = (struct txn_sessions){
+            .segment = segment,
+            .sessions = limit,
+            .clients = calloc(limit, sizeof *sessions->clients),
+            .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected),
+            .threads = threads,
+            .counts = aligned_alloc(_Alignof(struct txn_counters), threads * sizeof *sessions->counts)};
     if (!sessions || !sessions->clients || !sessions->expected || !sessions->counts) {
         txn_sessions_close(sessions);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the state of %" PRIu32 " sessions", limit);
@@ -120,8 +126,10 @@ void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_
     atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
 }
 
-/** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same at all nodes. */
-static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES], uint64_t owner)
+/** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same
+ *  at all nodes. */
+static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES],
+                             uint64_t owner)
 {
     memcpy(marked, client, SEGMENT_CLIENT_BYTES);
     if (!owner)
@@ -132,7 +140,8 @@ static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t
 
 bool txn_sessions_is_owner_unlocked(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
 {
-    return txn_sessions_has_session(sessions, session) && atomic_load_explicit(&sessions->clients[session].owner, memory_order_relaxed) == owner;
+    return txn_sessions_has_session(sessions, session) &&
+           atomic_load_explicit(&sessions->clients[session].owner, memory_order_relaxed) == owner;
 }
 
 uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t session)
@@ -142,7 +151,8 @@ uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t sessio
     return le64_get(client);
 }
 
-enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint32_t session, uint64_t generation, uint64_t owner, struct err *err)
+enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint32_t session, uint64_t generation,
+                                             uint64_t owner, struct err *err)
 {
     struct lane_view view;
     segment_lane_view(sessions->segment, session, 0, &view);
@@ -151,8 +161,10 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
     for (uint32_t lane = 0; lane < LANES; lane++) {
         segment_lane_view(sessions->segment, session, lane, &view);
         if (view.state == LANE_PREPARED || view.state == LANE_COMMITTING)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "transaction %" PRIu64 " in lane %" PRIu32 " of session %" PRIu32
-                           " is prepared and not decided: decide it first", view.sequence, lane, session);
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "transaction %" PRIu64 " in lane %" PRIu32 " of session %" PRIu32
+                           " is prepared and not decided: decide it first",
+                           view.sequence, lane, session);
     }
     segment_session_close(sessions->segment, session);
     struct session_client *tracked = &sessions->clients[session];
@@ -167,11 +179,13 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
 static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
 {
     const struct session_client *tracked = &sessions->clients[session];
-    return atomic_load_explicit(&tracked->active_ns, memory_order_relaxed) ? atomic_load_explicit(&tracked->tenant, memory_order_relaxed) : 0;
+    return atomic_load_explicit(&tracked->active_ns, memory_order_relaxed)
+               ? atomic_load_explicit(&tracked->tenant, memory_order_relaxed)
+               : 0;
 }
 
-/** Returns the tenant with the most sessions, in one pass. Tenants whose numbers collide modulo the table size are counted together, which
- *  in rare cases picks the wrong one. */
+/** Returns the tenant with the most sessions, in one pass. Tenants whose numbers collide modulo the table size are
+ *  counted together, which in rare cases picks the wrong one. */
 static uint64_t find_largest_tenant(const struct txn_sessions *sessions)
 {
     enum { SHARES = 1021 };
@@ -187,8 +201,8 @@ static uint64_t find_largest_tenant(const struct txn_sessions *sessions)
     return largest;
 }
 
-/** Returns true if a locked session without prepared transactions can be closed at once: its client is connected and has all replies, and
- *  no other node needs its records. */
+/** Returns true if a locked session without prepared transactions can be closed at once: its client is connected and
+ *  has all replies, and no other node needs its records. */
 static bool can_evict(const struct txn_sessions *sessions, uint32_t session, uint64_t *generation)
 {
     struct lane_view view;
@@ -197,7 +211,8 @@ static bool can_evict(const struct txn_sessions *sessions, uint32_t session, uin
         return false;
     for (uint32_t lane = 0; lane < LANES; lane++) {
         segment_lane_view(sessions->segment, session, lane, &view);
-        if (view.state == LANE_COMMITTED && (segment_lane_participants(sessions->segment, session, lane, &participants), participants > 1))
+        if (view.state == LANE_COMMITTED &&
+            (segment_lane_participants(sessions->segment, session, lane, &participants), participants > 1))
             return false;
     }
     *generation = view.generation;
@@ -211,7 +226,8 @@ static bool evict_session(struct txn_sessions *sessions, uint32_t session)
     struct err err;
     if (!segment_session_lock_try(sessions->segment, session))
         return false;
-    bool done = can_evict(sessions, session, &generation) && txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
+    bool done = can_evict(sessions, session, &generation) &&
+                txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
     segment_session_unlock(sessions->segment, session);
     return done;
 }
@@ -221,8 +237,8 @@ static bool is_revoked(const struct txn_sessions *sessions, uint32_t session)
     return atomic_load_explicit(&sessions->clients[session].revoked, memory_order_relaxed);
 }
 
-/** Closes a session of the tenant with the most, if `newcomer` has fewer. Returns false if none could be closed; some may then have been
- *  revoked, to be freed shortly. */
+/** Closes a session of the tenant with the most, if `newcomer` has fewer. Returns false if none could be closed; some
+ *  may then have been revoked, to be freed shortly. */
 static bool evict_session_for(struct txn_sessions *sessions, uint64_t newcomer)
 {
     uint64_t largest = find_largest_tenant(sessions), before_ns = 0;
@@ -240,7 +256,8 @@ static bool evict_session_for(struct txn_sessions *sessions, uint64_t newcomer)
         uint64_t idlest_ns = UINT64_MAX;
         for (uint32_t i = 0; i < sessions->sessions; i++) {
             uint64_t active_ns = txn_sessions_last_active_ns(sessions, i);
-            if (tenant_of(sessions, i) == largest && active_ns > before_ns && active_ns < idlest_ns && !is_revoked(sessions, i)) {
+            if (tenant_of(sessions, i) == largest && active_ns > before_ns && active_ns < idlest_ns &&
+                !is_revoked(sessions, i)) {
                 idlest_ns = active_ns;
                 idlest = i;
             }
@@ -257,10 +274,12 @@ static bool evict_session_for(struct txn_sessions *sessions, uint64_t newcomer)
 }
 
 /** Opens the session in the segment and records its client. */
-static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client, const uint8_t name[SEGMENT_CLIENT_BYTES],
-                                      uint32_t *session, uint64_t *generation, struct err *err)
+static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client,
+                                      const uint8_t name[SEGMENT_CLIENT_BYTES], uint32_t *session, uint64_t *generation,
+                                      struct err *err)
 {
-    for (int i = 0; i < 2; i++) { /* try twice: the session may be collected before it is first marked as active, but not after */
+    /* try twice: the session may be collected before it is first marked as active, but not after */
+    for (int i = 0; i < 2; i++) {
         enum mcomp_status code = segment_session_open(sessions->segment, name, session, generation, err);
         if (code != MCOMP_OK)
             return code;
@@ -272,8 +291,8 @@ static enum mcomp_status open_session(struct txn_sessions *sessions, const struc
     return MCOMP_OK;
 }
 
-enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const struct txn_client *client, uint32_t *session, uint64_t *generation,
-                                            struct err *err)
+enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const struct txn_client *client,
+                                            uint32_t *session, uint64_t *generation, struct err *err)
 {
     uint8_t name[SEGMENT_CLIENT_BYTES];
     encode_client_id(name, client->name, client->owner);
@@ -343,8 +362,8 @@ void txn_sessions_announce_prepare(struct txn_sessions *sessions, const struct l
     }
 }
 
-/** Returns true if a Resolve should not abort the transaction yet, because its Prepare may be in transit. The client's own Resolve always
- *  arrives after its Prepare. */
+/** Returns true if a Resolve should not abort the transaction yet, because its Prepare may be in transit. The client's
+ *  own Resolve always arrives after its Prepare. */
 static bool is_prepare_expected(struct txn_sessions *sessions, const struct txn_request *work)
 {
     struct expected_prepare *lane = expected_prepare_of(sessions, &work->id);
@@ -378,15 +397,18 @@ static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t
              1);
 }
 
-static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_request *work,
-                                           const struct participant_decision *decision, struct lane_view *view)
+static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32_t writer, bool may_wait,
+                                           const struct txn_request *work, const struct participant_decision *decision,
+                                           struct lane_view *view)
 {
     struct segment *segment = sessions->segment;
     enum segment_outcome outcome;
     switch (decision->action) {
     case PARTICIPANT_PREPARE:
-        outcome = segment_prepare(segment, writer, &work->id, work->items, work->participants, work->participant_count, view, may_wait);
-        if (outcome == SEGMENT_DONE && view->state == LANE_PREPARED && !atomic_exchange(&sessions->watched, true) && sessions->prepared)
+        outcome = segment_prepare(segment, writer, &work->id, work->items, work->participants, work->participant_count,
+                                  view, may_wait);
+        if (outcome == SEGMENT_DONE && view->state == LANE_PREPARED && !atomic_exchange(&sessions->watched, true) &&
+            sessions->prepared)
             sessions->prepared(sessions->prepared_arg);
         return outcome;
     case PARTICIPANT_EXECUTE:
@@ -406,7 +428,8 @@ static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32
 /** Returns true if the message would start a new transaction, of which there is no record yet. */
 static bool starts_new_txn(const struct lane_view *view, const struct txn_request *work)
 {
-    return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
+    return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) &&
+           (view->state == LANE_NONE || work->id.sequence > view->sequence);
 }
 
 bool txn_sessions_accepts_new(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
@@ -420,8 +443,8 @@ void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer
     stat_add(&sessions->counts[writer].committed, count);
 }
 
-enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_request *work,
-                                        struct txn_sessions_result *outcome_record)
+enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait,
+                                        const struct txn_request *work, struct txn_sessions_result *outcome_record)
 {
     struct lane_view view;
     segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
@@ -448,8 +471,8 @@ enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t 
     return outcome;
 }
 
-enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
-                                               struct txn_sessions_result *outcome_record)
+enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait,
+                                               struct segment_items *items, struct txn_sessions_result *outcome_record)
 {
     struct lane_view view = {0};
     enum segment_outcome outcome = segment_execute(sessions->segment, writer, NULL, items, &view, may_wait);
@@ -463,7 +486,8 @@ enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, ui
 bool txn_sessions_unwatch(struct txn_sessions *sessions)
 {
     struct segment_transaction_counts counts;
-    atomic_exchange(&sessions->watched, false); /* pairs with the exchange in apply_decision(), so one side sees the other */
+    /* pairs with the exchange in apply_decision(), so one side sees the other */
+    atomic_exchange(&sessions->watched, false);
     segment_count_transactions(sessions->segment, &counts);
     if (counts.prepared == 0)
         return true;
@@ -486,7 +510,8 @@ struct listed_txn {
     uint64_t prepared_ns;
 };
 
-static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed_txn *listed)
+static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner,
+                                  struct listed_txn *listed)
 {
     struct lane_view view;
     uint32_t count = 0;
@@ -494,7 +519,8 @@ static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t sessio
     segment_lane_view(sessions->segment, session, lane, &view);
     bool prepared = view.state == LANE_PREPARED && (!owner || txn_sessions_owner(sessions, session) == owner);
     if (prepared) {
-        const struct lane_participant *participants = segment_lane_participants(sessions->segment, session, lane, &count);
+        const struct lane_participant *participants =
+            segment_lane_participants(sessions->segment, session, lane, &count);
         listed->prepared_ns = segment_lane_prepared_ns(sessions->segment, session, lane);
         for (uint32_t i = 0; i < count; i++)
             listed->node[i] = participants[i].node;
@@ -516,10 +542,12 @@ static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t sessio
 
 void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1__ListTransactionsResult *result)
 {
-    struct listed_txn *row = malloc((TXNS_LIST_MAX + 1) * (sizeof *row + sizeof(Mcomp__V1__PreparedTransaction *))), *spare = row;
+    struct listed_txn *row = malloc((TXNS_LIST_MAX + 1) * (sizeof *row + sizeof(Mcomp__V1__PreparedTransaction *))),
+                      *spare = row;
     if (!row)
         return NULL;
-    Mcomp__V1__PreparedTransaction **list = result->transactions = (Mcomp__V1__PreparedTransaction **)(row + TXNS_LIST_MAX + 1);
+    Mcomp__V1__PreparedTransaction **list = result->transactions =
+        (Mcomp__V1__PreparedTransaction **)(row + TXNS_LIST_MAX + 1);
     for (uint32_t session = 0, lane = 0; segment_next_prepared(sessions->segment, &session, &lane); lane++) {
         size_t at = result->n_transactions;
         if (!describe_prepared_txn(sessions, session, lane, owner, spare))
@@ -531,7 +559,8 @@ void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1
         if (result->n_transactions < TXNS_LIST_MAX)
             spare = &row[++result->n_transactions];
         else
-            spare = (struct listed_txn *)list[TXNS_LIST_MAX]; /* the list is full, so reuse the entry of the newest transaction */
+            /* the list is full, so reuse the entry of the newest transaction */
+            spare = (struct listed_txn *)list[TXNS_LIST_MAX];
     }
     return row;
 }

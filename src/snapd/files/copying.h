@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Internals of the files thread. files.c runs the loop and reads files, offer.c asks other nodes to copy this node's files, and fetch.c copies theirs. */
+/** Internals of the files thread. files.c runs the loop and reads files, offer.c asks other nodes to copy this node's
+ *  files, and fetch.c copies theirs. */
 #ifndef SNAPD_FILES_COPYING_H
 #define SNAPD_FILES_COPYING_H
 
@@ -17,7 +18,8 @@
 #include "storage/snapshot/copies.h"
 #include "storage/snapshot/file.h"
 
-#define COPYING_TIMEOUT_NS 60000000000ull /* response timeout; generous, since the peer may have a slow disk or a busy CPU */
+/* response timeout; generous, since the peer may have a slow disk or a busy CPU */
+#define COPYING_TIMEOUT_NS 60000000000ull
 
 /** The file currently open for other nodes and clients. It stays readable even if retention deletes it. */
 struct open_file {
@@ -31,9 +33,9 @@ struct copy_offer {
     bool in_progress;
     uint32_t file, node;
     uint64_t bytes, inode, changed_ns; /* the file's size, inode and mtime, as sent in the Copy request */
-    uint64_t id;     /* id of the outstanding request, or 0 */
-    uint64_t due_ns; /* time of the next poll, or the response deadline */
-    bool failed;     /* the last offer failed, and the failure was logged */
+    uint64_t id;                       /* id of the outstanding request, or 0 */
+    uint64_t due_ns;                   /* time of the next poll, or the response deadline */
+    bool failed;                       /* the last offer failed, and the failure was logged */
 };
 
 /** A file that this node is copying from another node. */
@@ -42,8 +44,8 @@ struct fetch {
     struct snapshot_writer *writer;        /* owned; NULL after a failure */
     uint64_t address;                      /* next address to request */
     uint64_t id;                           /* id of the outstanding PullFile, or 0 */
-    uint64_t sent_ns;                     /* when that PullFile was sent */
-    uint64_t requested_ns;                    /* when the leader last requested this copy */
+    uint64_t sent_ns;                      /* when that PullFile was sent */
+    uint64_t requested_ns;                 /* when the leader last requested this copy */
     struct err err;                        /* error not yet reported to the leader; code MCOMP_OK if none */
 };
 
@@ -54,7 +56,7 @@ struct files {
     pthread_t thread;
     struct inbox inbox;
     _Atomic bool is_leader, rescan; /* set by other threads: this node is the leader; the directory needs a rescan */
-    struct ev_loop *loop;          /* owned */
+    struct ev_loop *loop;           /* owned */
     ev_timer due;
     struct dialler dialler;
     uint64_t last_id;
@@ -65,8 +67,10 @@ struct files {
     struct past_cache *past_cache; /* owned */
 };
 
-/** Opens a snapshot file, or reuses the open one. *reader is borrowed until the next call. Errors: NOT_FOUND, and those of snapshot_reader_open(). */
-MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err);
+/** Opens a snapshot file, or reuses the open one. *reader is borrowed until the next call. Errors: NOT_FOUND, and those
+ *  of snapshot_reader_open(). */
+MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader,
+                                                 struct err *err);
 
 /** Returns DIRECTORY/NAME, which the caller must free, or NULL if out of memory. */
 char *files_path(const struct files *files, const char *name);

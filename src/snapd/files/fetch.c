@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The receiving side of snapshot copies. It pulls a file chunk by chunk into the regular snapshot writer. So the file has a temporary name until it is
- *  complete, every chunk is verified, and anything left by a crash is cleaned up. */
+/** The receiving side of snapshot copies. It pulls a file chunk by chunk into the regular snapshot writer. So the file
+ *  has a temporary name until it is complete, every chunk is verified, and anything left by a crash is cleaned up. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -38,9 +38,10 @@ static void fail_fetch(struct fetch *fetch, const struct err *err)
 
 /* ---- admission ---- */
 
-/** Adds the offered file to *list and runs retention. Sets *outcome to COPYING if the file would be kept, else to UNWANTED. */
-static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome,
-                                         struct err *err)
+/** Adds the offered file to *list and runs retention. Sets *outcome to COPYING if the file would be kept, else to
+ *  UNWANTED. */
+static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count,
+                                         const Copy *copy, Outcome *outcome, struct err *err)
 {
     struct retention retention = files_retention_policy(config);
     struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);
@@ -54,7 +55,8 @@ static enum mcomp_status check_retention(const struct config *config, struct sna
     while (at < count && entries[at].round > copy->header->round)
         at++;
     memmove(&entries[at + 1], &entries[at], (count - at) * sizeof *entries);
-    entries[at] = (struct snapshot_entry){.sound = true, .round = copy->header->round, .cut_utc_ns = copy->header->cut_utc_ns};
+    entries[at] =
+        (struct snapshot_entry){.sound = true, .round = copy->header->round, .cut_utc_ns = copy->header->cut_utc_ns};
     snprintf(entries[at].user, sizeof entries[at].user, "%s", copy->header->taken_for);
     for (size_t i = 0; i < copy->header->n_lost_before; i++)
         losses_add(&entries[at].losses, copy->header->lost_before[i]);
@@ -64,12 +66,14 @@ static enum mcomp_status check_retention(const struct config *config, struct sna
     return MCOMP_OK;
 }
 
-/** Sets *outcome according to whether this node already has or wants the file. COPYING means that it should be fetched. */
+/** Sets *outcome according to whether this node already has or wants the file. COPYING means that it should be
+ *  fetched. */
 static enum mcomp_status classify_offer(const struct files *files, const Copy *copy, Outcome *outcome, struct err *err)
 {
     struct snapshot_entry *entries;
     size_t count;
-    enum mcomp_status code = snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, err);
+    enum mcomp_status code =
+        snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, err);
     *outcome = COPYING;
     for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
         if (strcmp(entries[i].name, copy->name) != 0)
@@ -89,7 +93,8 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     return code;
 }
 
-/** Requires free space of twice the file's size, so that this node can still take a snapshot if it becomes the leader. */
+/** Requires free space of twice the file's size, so that this node can still take a snapshot if it becomes the
+ *  leader. */
 static enum mcomp_status check_free_space(const struct files *files, const Copy *copy, struct err *err)
 {
     struct statvfs disk;
@@ -100,7 +105,8 @@ static enum mcomp_status check_free_space(const struct files *files, const Copy 
     uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
     if (free_bytes / 2 >= copy->bytes)
         return MCOMP_OK;
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the disk of %s has %s left: a copy of %s needs twice the size of the file", directory,
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                   "the disk of %s has %s left: a copy of %s needs twice the size of the file", directory,
                    units_format_bytes(free_bytes, left), units_format_bytes(copy->bytes, bytes));
 }
 
@@ -130,8 +136,8 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
     fetch->request = task->request;
     fetch->requested_ns = now_ns;
     task->request = NULL;
-    enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name, copy->header->segment_size,
-                                                  copy->header->nodes, err);
+    enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name,
+                                                  copy->header->segment_size, copy->header->nodes, err);
     if (code == MCOMP_OK)
         code = check_free_space(files, copy, err);
     if (code != MCOMP_OK)
@@ -141,7 +147,8 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
 }
 
 /** Starts or continues the fetch for a Copy request, and determines the response. */
-static enum mcomp_status handle_copy(struct files *files, struct task *task, uint64_t now_ns, Outcome *outcome, struct err *err)
+static enum mcomp_status handle_copy(struct files *files, struct task *task, uint64_t now_ns, Outcome *outcome,
+                                     struct err *err)
 {
     struct fetch *fetch = &files->fetch;
     const Copy *copy = task->request->copy, *current = fetch->request ? fetch->request->copy : NULL;
@@ -192,13 +199,14 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
     const Copy *copy = fetch->request->copy;
     uint64_t bytes;
     if (snapshot_writer_pages(fetch->writer) != copy->header->pages_stored)
-        return err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages of %s arrived, but it has %" PRIu64, snapshot_writer_pages(fetch->writer), copy->name,
-                       copy->header->pages_stored);
+        return err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages of %s arrived, but it has %" PRIu64,
+                       snapshot_writer_pages(fetch->writer), copy->name, copy->header->pages_stored);
     enum mcomp_status code = snapshot_writer_commit(fetch->writer, copy->header, &bytes, err);
     if (code != MCOMP_OK)
         return code;
     fetch->writer = NULL;
-    log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name, copy->node);
+    log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name,
+             copy->node);
     fetch_reset(fetch);
     struct err ignored;
     if (files_apply_retention(files->config, &ignored) != MCOMP_OK)
@@ -215,7 +223,8 @@ void fetch_on_response(struct files *files, const struct exchange_response *resp
     fetch->id = 0;
     if (code != MCOMP_OK)
         err_set(&err, code, "%.*s", (int)response->text_bytes, response->text);
-    else if (response->result != MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL || !exchange_pull_decode(&part, response->data, response->bytes) ||
+    else if (response->result != MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL ||
+             !exchange_pull_decode(&part, response->data, response->bytes) ||
              (part.next_offset <= fetch->address && !part.complete))
         code = err_set(&err, MCOMP_INTERNAL, "the answer of the node that has the file does not match the request");
     for (uint32_t i = 0; code == MCOMP_OK && i < part.chunks; i++)

@@ -30,7 +30,8 @@ static void close_file(struct open_file *open_file)
     open_file->reader = NULL;
 }
 
-enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err)
+enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader,
+                                      struct err *err)
 {
     struct open_file *open_file = &files->open_file;
     open_file->used_ns = clock_mono_ns();
@@ -53,7 +54,8 @@ enum mcomp_status files_open_snapshot(struct files *files, const char *name, str
 
 struct retention files_retention_policy(const struct config *config)
 {
-    return (struct retention){.keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
+    return (struct retention){
+        .keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
 }
 
 enum mcomp_status files_apply_retention(const struct config *config, struct err *err)
@@ -64,8 +66,10 @@ enum mcomp_status files_apply_retention(const struct config *config, struct err 
 
 /* ---- requests ---- */
 
-/** Advances *address to the next window that has a chunk and overlaps the ranges, or to UINT64_MAX. Reads only the index. */
-static enum mcomp_status find_requested_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, uint64_t *address, struct err *err)
+/** Advances *address to the next window that has a chunk and overlaps the ranges, or to UINT64_MAX. Reads only the
+ *  index. */
+static enum mcomp_status find_requested_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges,
+                                               uint64_t *address, struct err *err)
 {
     for (;;) {
         uint64_t start = snapshot_ranges_next(ranges, *address);
@@ -75,9 +79,10 @@ static enum mcomp_status find_requested_window(struct snapshot_reader *reader, c
     }
 }
 
-/** Appends the next chunks to `reply`, stopping before a damaged one. Fails, like snapshot_reader_chunk(), only if the first chunk is damaged. */
-static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, struct outgoing *reply, struct exchange_pull *pull,
-                                    struct err *err)
+/** Appends the next chunks to `reply`, stopping before a damaged one. Fails, like snapshot_reader_chunk(), only if the
+ *  first chunk is damaged. */
+static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges,
+                                    struct outgoing *reply, struct exchange_pull *pull, struct err *err)
 {
     uint64_t segment_size = snapshot_reader_header(reader)->segment_size;
     enum mcomp_status code = MCOMP_OK;
@@ -101,7 +106,8 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
     return MCOMP_OK;
 }
 
-/** Builds a reply with the file's full header. A client needs it to write an identical file; listings contain only part of it. */
+/** Builds a reply with the file's full header. A client needs it to write an identical file; listings contain only part
+ *  of it. */
 static struct outgoing *build_header_reply(struct snapshot_reader *reader, uint64_t id)
 {
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
@@ -121,7 +127,8 @@ static void handle_pull(struct files *files, struct task *task)
     struct snapshot_reader *reader;
     struct snapshot_ranges ranges;
     struct err err;
-    (void)snapshot_ranges_from_request(params, &ranges); /* cannot fail: the ranges were validated when the request arrived */
+    /* cannot fail: the ranges were validated when the request arrived */
+    (void)snapshot_ranges_from_request(params, &ranges);
     enum mcomp_status code = files_open_snapshot(files, params->name, &reader, &err);
     if (code == MCOMP_OK && params->header) {
         task->reply = build_header_reply(reader, task->id);
@@ -226,7 +233,8 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     fetch_on_timer(files, now_ns);
     offer_on_timer(files, now_ns);
     past_cache_on_timer(files->past_cache, now_ns);
-    uint64_t next_ns = min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
+    uint64_t next_ns =
+        min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
     if (files->open_file.reader)
         next_ns = min_ns(next_ns, files->open_file.used_ns + IDLE_NS);
     if (next_ns == UINT64_MAX) {
@@ -318,9 +326,11 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     ev_init(&files->due, timer_cb);
     files->due.data = files;
     files->past_cache = past_cache_create(snapd, &files->inbox);
-    copy_scheduler_init(&files->copies, snapd->node, snapd->node < config->nodes ? config->nodes : snapd->node + 1, config->snapshot.copies);
+    copy_scheduler_init(&files->copies, snapd->node, snapd->node < config->nodes ? config->nodes : snapd->node + 1,
+                        config->snapshot.copies);
     struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
-    enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
+    enum mcomp_status code =
+        dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK && !files->past_cache)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     if (code == MCOMP_OK) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The background thread that manages this node's snapshot directory. It replicates local files to other nodes, fetches theirs, and serves file contents.
- *  Snapshot rounds never wait for it. */
+/** The background thread that manages this node's snapshot directory. It replicates local files to other nodes, fetches
+ *  theirs, and serves file contents. Snapshot rounds never wait for it. */
 #ifndef SNAPD_FILES_FILES_H
 #define SNAPD_FILES_FILES_H
 
@@ -23,7 +23,8 @@ void files_stop(struct files *files);
 /** Queues a COPY, PULL_FILE or NEWEST task. Thread-safe. */
 void files_submit_task(struct files *files, struct task *task);
 
-/** Requests a rescan of the directory for new files. Set `is_leader` if this node is responsible for replicating them. Thread-safe. */
+/** Requests a rescan of the directory for new files. Set `is_leader` if this node is responsible for replicating them.
+ *  Thread-safe. */
 void files_rescan(struct files *files, bool is_leader);
 
 /** Returns the configured retention policy. */

@@ -25,11 +25,13 @@ static void log_outcome(struct files *files, enum copies_outcome outcome, const 
     char keys[64];
     snprintf(keys, sizeof keys, "node=%" PRIu32, offer->node);
     if (outcome == COPIES_STORED) {
-        log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too", offered_name(files));
+        log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too",
+                 offered_name(files));
         offer->failed = false;
-    /* NOT_FOUND is normal if retention has deleted the file */
+        /* NOT_FOUND is normal if retention has deleted the file */
     } else if (outcome == COPIES_FAILED || (outcome == COPIES_SOURCE_MISSING && err->code != MCOMP_NOT_FOUND)) {
-        log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files), err->text);
+        log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files),
+                 err->text);
         offer->failed = true;
     }
 }
@@ -42,7 +44,8 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     offer->in_progress = false;
     offer->id = 0;
     copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
-    board_post_copies(&files->snapd->board, copy_scheduler_count_missing(&files->copies), offer->failed && err ? err->text : "");
+    board_post_copies(&files->snapd->board, copy_scheduler_count_missing(&files->copies),
+                      offer->failed && err ? err->text : "");
 }
 
 /** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
@@ -64,7 +67,8 @@ static enum mcomp_status start_offer(struct files *files, struct err *err)
     return MCOMP_OK;
 }
 
-/** Sends the Copy request, which starts the copy or polls its progress. The file stays open even if retention deletes it. */
+/** Sends the Copy request, which starts the copy or polls its progress. The file stays open even if retention deletes
+ *  it. */
 static void send_offer(struct files *files, uint64_t now_ns)
 {
     struct copy_offer *offer = &files->offer;
@@ -122,7 +126,8 @@ void offer_on_timer(struct files *files, uint64_t now_ns)
         if (atomic_exchange(&files->rescan, false)) {
             if (is_leader)
                 scan_directory(files, now_ns);
-            board_post_copies(&files->snapd->board, is_leader ? copy_scheduler_count_missing(&files->copies) : 0, is_leader ? NULL : "");
+            board_post_copies(&files->snapd->board, is_leader ? copy_scheduler_count_missing(&files->copies) : 0,
+                              is_leader ? NULL : "");
         }
         if (!is_leader || !copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
             return;
@@ -134,7 +139,9 @@ uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
 {
     if (files->offer.in_progress)
         return files->offer.due_ns;
-    return atomic_load(&files->is_leader) && files->copies.target > 0 ? copy_scheduler_next_due_ns(&files->copies, now_ns) : UINT64_MAX;
+    return atomic_load(&files->is_leader) && files->copies.target > 0
+               ? copy_scheduler_next_due_ns(&files->copies, now_ns)
+               : UINT64_MAX;
 }
 
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)

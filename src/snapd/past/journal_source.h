@@ -14,22 +14,26 @@ struct journal_source {
     char name[JOURNAL_NAME_BYTES];
 };
 
-/** Reads the journal's settings from the configuration file again, since only the server has to be restarted when they change. If the file names no journal
- *  or cannot be read, the settings in `config` apply. `process` is the node's number, with JOURNAL_SECOND for its second process.
+/** Reads the journal's settings from the configuration file again, since only the server has to be restarted when they
+ *  change. If the file names no journal or cannot be read, the settings in `config` apply. `process` is the node's
+ *  number, with JOURNAL_SECOND for its second process.
  *  Blocks on file I/O; any thread. Errors: FAILED_PRECONDITION, the grid has no journal. */
-MUST_CHECK enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config, uint32_t process, struct err *err);
+MUST_CHECK enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config,
+                                                 uint32_t process, struct err *err);
 
 /** The first mark that includes a new node normally follows its join within this time. */
 #define JOURNAL_JOIN_LAG_NS UINT64_C(10000000000)
 
 /** How the grid's growth affects this node's past. */
 struct journal_growth {
-    uint32_t nodes;         /* the current node count */
-    uint64_t joined_ns;     /* on an added node, its join time, before which it had only zeros; else 0 */
-    uint64_t marks_from_ns; /* since when the grid has had several nodes, and so needs marks; UINT64_MAX if it has one */
+    uint32_t nodes;     /* the current node count */
+    uint64_t joined_ns; /* on an added node, its join time, before which it had only zeros; else 0 */
+    /* since when the grid has had several nodes, and so needs marks; UINT64_MAX if it has one */
+    uint64_t marks_from_ns;
 };
 
 /** Reads the node count and the join time. Any thread. Errors: those of snapd_follow_node_count(). */
-MUST_CHECK enum mcomp_status journal_growth_find(struct journal_growth *growth, const struct snapd *snapd, struct err *err);
+MUST_CHECK enum mcomp_status journal_growth_find(struct journal_growth *growth, const struct snapd *snapd,
+                                                 struct err *err);
 
 #endif

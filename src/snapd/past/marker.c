@@ -15,8 +15,9 @@
 #define HOLD_TIMEOUT_NS UINT64_C(100000000)    /* timeout for all nodes to pause their writers */
 #define LEASE_MS 200u                          /* paused writers resume by themselves after this time */
 #define RECORD_TIMEOUT_NS UINT64_C(1000000000) /* timeout for the final responses, after writers have resumed */
-#define AVERAGE_NS INT64_C(60000000000) /* period over which the pauses are averaged, so that one slow mark does not delay the next */
-#define QUIET_FAILURES_MAX 3u                    /* consecutive failures tolerated without logging */
+/* period over which the pauses are averaged, so that one slow mark does not delay the next */
+#define AVERAGE_NS INT64_C(60000000000)
+#define QUIET_FAILURES_MAX 3u /* consecutive failures tolerated without logging */
 
 #define HOLD MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_HOLD
 #define NOTE MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_NOTE
@@ -24,10 +25,12 @@
 
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers)
 {
-    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = snapd->config->nodes, .budget_restored_ns = INT64_MIN};
+    *marker =
+        (struct marker){.snapd = snapd, .peers = peers, .nodes = snapd->config->nodes, .budget_restored_ns = INT64_MIN};
 }
 
-/** Returns true if the node has a journal. Prefers the segment's state, since the setting may have changed after this process read it. */
+/** Returns true if the node has a journal. Prefers the segment's state, since the setting may have changed after this
+ *  process read it. */
 static bool has_journal(const struct snapd *snapd)
 {
     struct segment_found found;
@@ -36,7 +39,8 @@ static bool has_journal(const struct snapd *snapd)
     return snapd->config->journal.mode != CONFIG_JOURNAL_OFF;
 }
 
-/** Returns the protocol step for a phase. Probing sends RELEASE although no writers are paused, which reaches the server but has no effect. */
+/** Returns the protocol step for a phase. Probing sends RELEASE although no writers are paused, which reaches the
+ *  server but has no effect. */
 static uint32_t step_for_phase(enum marker_phase phase)
 {
     return phase == MARKER_PROBING ? RELEASE : phase == MARKER_HOLDING ? HOLD : NOTE;
@@ -68,10 +72,11 @@ static void enter_phase(struct marker *marker, enum marker_phase phase, struct p
 static void schedule_next(struct marker *marker, uint64_t held_ns, uint64_t now_ns)
 {
     int64_t oldest_ns = (int64_t)now_ns - AVERAGE_NS, earliest_ns = (int64_t)(now_ns + INTERVAL_NS);
-    uint64_t lease_ns = LEASE_MS * UINT64_C(1000000); /* a pause cannot outlast the lease; a longer measurement means that a process stalled */
+    /* a pause cannot outlast the lease; a longer measurement means that a process stalled */
+    uint64_t lease_ns = LEASE_MS * UINT64_C(1000000);
     marker->phase = MARKER_IDLE;
-    marker->budget_restored_ns = (marker->budget_restored_ns > oldest_ns ? marker->budget_restored_ns :
-                                  oldest_ns) + (int64_t)(PAUSE_RATIO * (held_ns < lease_ns ? held_ns : lease_ns));
+    marker->budget_restored_ns = (marker->budget_restored_ns > oldest_ns ? marker->budget_restored_ns : oldest_ns) +
+                                 (int64_t)(PAUSE_RATIO * (held_ns < lease_ns ? held_ns : lease_ns));
     marker->next_ns = (uint64_t)(marker->budget_restored_ns > earliest_ns ? marker->budget_restored_ns : earliest_ns);
 }
 
@@ -83,7 +88,9 @@ static void abort_mark(struct marker *marker, uint32_t node, const char *reason,
         send_all(marker, (struct peer_call){.step = RELEASE});
     if (!marker->failed && ++marker->failures > QUIET_FAILURES_MAX) /* isolated failures may only mean a busy machine */
         log_line(LOG_WARN, "marks", "failed", "",
-                 "the journals get no common marks, for the past and for the return after a power cut: node %" PRIu32 ": %s", node, reason);
+                 "the journals get no common marks, for the past and for the return after a power cut: node %" PRIu32
+                 ": %s",
+                 node, reason);
     marker->failed |= marker->failures > QUIET_FAILURES_MAX;
     schedule_next(marker, held_ns, now_ns);
 }
@@ -124,16 +131,21 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
 static void record_mark(struct marker *marker, uint64_t now_ns)
 {
     bool measured = marker->own_time_ns && marker->own_time_ns >= marker->newest_time_ns;
-    marker->own_time_ns = measured ? steady_clock_read(&marker->clock, marker->own_time_ns + 1)
-                                   : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
-    enter_phase(marker, MARKER_RECORDING, (struct peer_call){.time_ns = marker->own_time_ns, .shift_ns = marker->clock.shift_ns, .measured = measured}, now_ns);
+    marker->own_time_ns = measured
+                              ? steady_clock_read(&marker->clock, marker->own_time_ns + 1)
+                              : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
+    enter_phase(
+        marker, MARKER_RECORDING,
+        (struct peer_call){.time_ns = marker->own_time_ns, .shift_ns = marker->clock.shift_ns, .measured = measured},
+        now_ns);
 }
 
 static void complete_mark(struct marker *marker, uint64_t now_ns)
 {
     char keys[64];
     snprintf(keys, sizeof keys, "longest_pause_ns=%" PRIu64, marker->longest_ns);
-    log_line(marker->failed ? LOG_INFO : LOG_DEBUG, "marks", "done", keys, "the journals have a moment in common%s", marker->failed ? " again" : "");
+    log_line(marker->failed ? LOG_INFO : LOG_DEBUG, "marks", "done", keys, "the journals have a moment in common%s",
+             marker->failed ? " again" : "");
     marker->failed = false;
     marker->failures = 0;
     schedule_next(marker, marker->longest_ns, now_ns);
@@ -162,16 +174,18 @@ void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns)
 uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns)
 {
     if (marker->phase == MARKER_IDLE)
-        return marker->next_ns > now_ns ? marker->next_ns : now_ns + INTERVAL_NS; /* the mark is overdue but may not start yet, so check again later */
+        /* the mark is overdue but may not start yet, so check again later */
+        return marker->next_ns > now_ns ? marker->next_ns : now_ns + INTERVAL_NS;
     return phase_deadline(marker);
 }
 
 /** Returns true if the node has carried out the step. */
 static bool process_result(struct marker *marker, const struct exchange_response *response)
 {
-    Mcomp__Snapshot__V1__MarkResult *result = response->status == MCOMP_OK && response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK
-                                                  ? mcomp__snapshot__v1__mark_result__unpack(NULL, response->bytes, response->data)
-                                                  : NULL;
+    Mcomp__Snapshot__V1__MarkResult *result =
+        response->status == MCOMP_OK && response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK
+            ? mcomp__snapshot__v1__mark_result__unpack(NULL, response->bytes, response->data)
+            : NULL;
     bool done = result && result->done;
     if (done && result->pause_ns > marker->longest_ns)
         marker->longest_ns = result->pause_ns;
@@ -183,10 +197,11 @@ static bool process_result(struct marker *marker, const struct exchange_response
     return done;
 }
 
-void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns)
+void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call,
+                        const struct exchange_response *response, uint64_t now_ns)
 {
-    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != step_for_phase(marker->phase) ||
-        marker->answered[node])
+    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark ||
+        call->step != step_for_phase(marker->phase) || marker->answered[node])
         return;
     if (!process_result(marker, response)) {
         abort_mark(marker, node, "it is busy, has no journal, or runs an older version", now_ns);

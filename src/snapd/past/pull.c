@@ -10,19 +10,19 @@
 #include "storage/journal/journal.h"
 #include "storage/snapshot/file.h"
 
-#define IDLE_NS UINT64_C(60000000000)  /* idle time after which the cached data is dropped */
+#define IDLE_NS UINT64_C(60000000000)          /* idle time after which the cached data is dropped */
 #define CONTENDED_IDLE_NS UINT64_C(5000000000) /* shorter idle limit while a request for another time is waiting */
-#define PROGRESS_NS UINT64_C(1000000000) /* delay before a waiting client gets a progress response */
+#define PROGRESS_NS UINT64_C(1000000000)       /* delay before a waiting client gets a progress response */
 #define WRITTEN_BY "mcomp-snapd " MCOMP_VERSION
 
 struct past_cache {
-    struct snapd *snapd;   /* borrowed */
-    struct inbox *inbox;   /* borrowed */
+    struct snapd *snapd;     /* borrowed */
+    struct inbox *inbox;     /* borrowed */
     struct rebuild *rebuild; /* owned; the cached or running rebuild, or NULL */
-    bool fully_read;             /* a client has read the data to its end */
+    bool fully_read;         /* a client has read the data to its end */
     uint64_t used_ns;
     struct task_list waiting; /* requests waiting for this rebuild or a later one */
-    uint64_t progress_ns;       /* when waiting requests get a progress response; UINT64_MAX if none are waiting */
+    uint64_t progress_ns;     /* when waiting requests get a progress response; UINT64_MAX if none are waiting */
     struct chunk_builder builder;
 };
 
@@ -31,7 +31,10 @@ static uint64_t find_history_start(const struct snapd *snapd, const struct journ
 {
     uint64_t since_ns;
     struct err ignored;
-    return journal_get_history_start(source->directory, source->name, by_marks, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
+    return journal_get_history_start(source->directory, source->name, by_marks, snapd_grid_utc_ns(snapd), &since_ns,
+                                     &ignored) == MCOMP_OK
+               ? since_ns
+               : 0;
 }
 
 uint64_t past_earliest_time_ns(const struct snapd *snapd)
@@ -39,7 +42,8 @@ uint64_t past_earliest_time_ns(const struct snapd *snapd)
     struct journal_source source;
     struct journal_growth growth;
     struct err ignored;
-    if (journal_source_find(&source, snapd->config, snapd_memory(snapd), &ignored) != MCOMP_OK || journal_growth_find(&growth, snapd, &ignored) != MCOMP_OK)
+    if (journal_source_find(&source, snapd->config, snapd_memory(snapd), &ignored) != MCOMP_OK ||
+        journal_growth_find(&growth, snapd, &ignored) != MCOMP_OK)
         return 0;
     uint64_t since_ns = find_history_start(snapd, &source, growth.nodes > 1);
     if (since_ns && growth.joined_ns && since_ns <= growth.joined_ns + JOURNAL_JOIN_LAG_NS)
@@ -88,7 +92,8 @@ static struct outgoing *build_header_reply(const struct past_cache *cache, uint6
 }
 
 /** Appends the chunk of the window at `address`, unless all its pages are zero. */
-static void put_window(struct past_cache *cache, const uint8_t *window, uint64_t address, struct outgoing *reply, uint32_t *chunks)
+static void put_window(struct past_cache *cache, const uint8_t *window, uint64_t address, struct outgoing *reply,
+                       uint32_t *chunks)
 {
     Mcomp__Snapshot__V1__Chunk chunk;
     uint32_t bytes = chunk_window_bytes(cache->snapd->config->segment_size, address);
@@ -103,16 +108,20 @@ static void put_window(struct past_cache *cache, const uint8_t *window, uint64_t
     }
 }
 
-/** Builds a reply with the next chunks. It names their time, because a rebuild since the client's last request may have found a later mark. */
-static struct outgoing *build_data_reply(struct past_cache *cache, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address,
-                                         uint64_t time_ns, uint64_t id)
+/** Builds a reply with the next chunks. It names their time, because a rebuild since the client's last request may have
+ *  found a later mark. */
+static struct outgoing *build_data_reply(struct past_cache *cache, const struct window_store *store,
+                                         const struct snapshot_ranges *ranges, uint64_t address, uint64_t time_ns,
+                                         uint64_t id)
 {
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
-    uint64_t size = cache->snapd->config->segment_size, base = size * cache->snapd->node, offset = address > base ? address - base : 0;
+    uint64_t size = cache->snapd->config->segment_size, base = size * cache->snapd->node,
+             offset = address > base ? address - base : 0;
     uint32_t chunks = 0;
     if (!reply)
         return NULL;
-    for (offset -= offset % SNAPSHOT_CHUNK_BYTES; offset < size && chunks < EXCHANGE_PULL_CHUNKS; offset += SNAPSHOT_CHUNK_BYTES) {
+    for (offset -= offset % SNAPSHOT_CHUNK_BYTES; offset < size && chunks < EXCHANGE_PULL_CHUNKS;
+         offset += SNAPSHOT_CHUNK_BYTES) {
         const uint8_t *window = window_store_find(store, offset / SNAPSHOT_CHUNK_BYTES);
         if (window && snapshot_ranges_overlap(ranges, base + offset, base + offset + chunk_window_bytes(size, offset)))
             put_window(cache, window, base + offset, reply, &chunks);
@@ -121,14 +130,16 @@ static struct outgoing *build_data_reply(struct past_cache *cache, const struct 
     /* otherwise the rebuild covers other ranges, because another client started it */
     if (snapshot_ranges_contain_all(ranges, rebuild_ranges(cache->rebuild)))
         cache->fully_read = complete;
-    const struct exchange_pull pull = {.next_offset = base + (complete ? size : offset), .complete = complete,
+    const struct exchange_pull pull = {.next_offset = base + (complete ? size : offset),
+                                       .complete = complete,
                                        .cut_utc_ns = rebuild_time_ns(cache->rebuild, time_ns)};
     exchange_pull_end(reply, id, &pull);
     return reply;
 }
 
 /** Replies to the task with the result of the finished rebuild, or with its error. */
-static void reply_with_result(struct past_cache *cache, struct task *task, uint64_t time_ns, const struct snapshot_ranges *ranges)
+static void reply_with_result(struct past_cache *cache, struct task *task, uint64_t time_ns,
+                              const struct snapshot_ranges *ranges)
 {
     const Mcomp__Snapshot__V1__PullFile *params = task->request->pull_file;
     const struct window_store *store;
@@ -150,12 +161,14 @@ static void ended_cb(void *arg)
     inbox_wake(((struct past_cache *)arg)->inbox);
 }
 
-/** Starts a rebuild for the query if needed and possible. Returns true if it has finished or could not be started, and false if the request must wait. */
-static bool ensure_rebuild(struct past_cache *cache, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent,
-                           struct err *err)
+/** Starts a rebuild for the query if needed and possible. Returns true if it has finished or could not be started, and
+ *  false if the request must wait. */
+static bool ensure_rebuild(struct past_cache *cache, struct timeline_query query, const struct snapshot_ranges *ranges,
+                           uint64_t now_ns, uint32_t *percent, struct err *err)
 {
     *percent = 1;
-    if (cache->rebuild && !(rebuild_matches(cache->rebuild, query) && snapshot_ranges_contain_all(rebuild_ranges(cache->rebuild), ranges))) {
+    if (cache->rebuild && !(rebuild_matches(cache->rebuild, query) &&
+                            snapshot_ranges_contain_all(rebuild_ranges(cache->rebuild), ranges))) {
         bool is_ready = rebuild_is_done(cache->rebuild, percent);
         if (now_ns < cache->used_ns + CONTENDED_IDLE_NS && !(is_ready && cache->fully_read))
             return false;
@@ -168,7 +181,8 @@ static bool ensure_rebuild(struct past_cache *cache, struct timeline_query query
     return rebuild_start(&cache->rebuild, cache->snapd, query, ranges, ended_cb, cache, err) != MCOMP_OK;
 }
 
-/** Replies to the task if its data is ready, or with the progress if `must_reply` is set. Returns false if the task must keep waiting. */
+/** Replies to the task if its data is ready, or with the progress if `must_reply` is set. Returns false if the task
+ *  must keep waiting. */
 static bool try_reply(struct past_cache *cache, struct task *task, uint64_t now_ns, bool must_reply)
 {
     uint64_t time_ns;

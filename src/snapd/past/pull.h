@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Serves PullFile requests that name a time instead of a file, with this node's data as of that time. One rebuilt state is cached. It is dropped when it
- *  has been read completely and another time is requested, or when it has been idle for a while. During a rebuild, clients get progress responses and retry.
- *  Except for past_earliest_time_ns(), call these functions only on the files thread. */
+/** Serves PullFile requests that name a time instead of a file, with this node's data as of that time. One rebuilt
+ *  state is cached. It is dropped when it has been read completely and another time is requested, or when it has been
+ *  idle for a while. During a rebuild, clients get progress responses and retry. Except for past_earliest_time_ns(),
+ *  call these functions only on the files thread. */
 #ifndef SNAPD_PAST_PULL_H
 #define SNAPD_PAST_PULL_H
 
@@ -11,7 +12,8 @@
 
 struct past_cache;
 
-/** Returns the earliest time that can be rebuilt, in ns since 1970, or 0 if there is none. Reads a small part of the journal. Thread-safe. */
+/** Returns the earliest time that can be rebuilt, in ns since 1970, or 0 if there is none. Reads a small part of the
+ *  journal. Thread-safe. */
 uint64_t past_earliest_time_ns(const struct snapd *snapd);
 
 /** Creates the cache. `snapd` and the thread's `inbox` are borrowed. Returns NULL if out of memory. */

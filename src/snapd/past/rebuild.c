@@ -18,7 +18,9 @@
 #include "storage/snapshot/chunk.h"
 
 #define LAG_NS UINT64_C(1000000000) /* with journal = "1s", acknowledged changes reach the disk within this time */
-#define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS) /* marks, which multi-node grids need, reach the disk within this time */
+#define MARK_LAG_NS                                                                                   \
+    (JOURNAL_MARK_NS + LAG_NS) /* marks, which multi-node grids need, reach the disk within this time \
+                                */
 
 _Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
@@ -60,8 +62,9 @@ static uint8_t *get_window_cb(void *store, uint64_t index)
 static enum mcomp_status open_store(struct rebuild *rebuild, struct err *err)
 {
     const struct config *config = rebuild->config;
-    enum mcomp_status code = window_store_open(&rebuild->store, config->snapshot.directory, config->segment_size * rebuild->node, config->segment_size,
-                                               &rebuild->ranges, err);
+    enum mcomp_status code =
+        window_store_open(&rebuild->store, config->snapshot.directory, config->segment_size * rebuild->node,
+                          config->segment_size, &rebuild->ranges, err);
     rebuild->past.get_part = get_window_cb;
     rebuild->past.arg = rebuild->store;
     return code;
@@ -83,7 +86,8 @@ static bool sleep_unless_stopped(struct rebuild *rebuild, uint64_t duration_ns)
 
 static void update_progress(struct rebuild *rebuild, uint64_t first_ns, uint64_t now_ns)
 {
-    uint64_t all_ns = rebuild->time.steady_ns > first_ns ? rebuild->time.steady_ns - first_ns : 1, done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
+    uint64_t all_ns = rebuild->time.steady_ns > first_ns ? rebuild->time.steady_ns - first_ns : 1,
+             done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
     uint32_t percent = (uint32_t)((double)done_ns * 100 / (double)all_ns);
     atomic_store(&rebuild->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
 }
@@ -120,24 +124,30 @@ static void close_store(struct rebuild *rebuild)
 
 static enum mcomp_status reject_future_time(const struct rebuild *rebuild, struct err *err)
 {
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32, rebuild->node);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32,
+                   rebuild->node);
 }
 
 /** Opens the journal at the queried time. Clears *is_final if a closer mark may not have been written yet. */
-static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **journal, bool *is_final, struct err *err)
+static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **journal, bool *is_final,
+                                      struct err *err)
 {
     const struct journal_source *source = &rebuild->source;
     const struct journal_time *time = &rebuild->time;
     bool by_marks = rebuild->by_marks;
     *is_final = true;
-    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(rebuild->snapd), rebuild->query,
-                                               &rebuild->time, err);
+    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks,
+                                               snapd_grid_utc_ns(rebuild->snapd), rebuild->query, &rebuild->time, err);
     if (code != MCOMP_OK)
-        return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
+        return code == MCOMP_NOT_FOUND
+                   ? err_wrap(err, code, "the snapshot process needs access to the server's journal")
+                   : code;
     rebuild->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
     if (!by_marks)
-        return time->is_future ? reject_future_time(rebuild, err) : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
-    code = journal_open_at_last_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark, is_final, err);
+        return time->is_future ? reject_future_time(rebuild, err)
+                               : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
+    code = journal_open_at_last_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark,
+                                     is_final, err);
     /* the time is in the future by the leader's clock too */
     if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) {
         journal_close(*journal);
@@ -146,7 +156,8 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
     return code;
 }
 
-/** Sleeps so that the journal can catch up. Fails if the wall clock is stepped meanwhile, which would change the meaning of a relative time. */
+/** Sleeps so that the journal can catch up. Fails if the wall clock is stepped meanwhile, which would change the
+ *  meaning of a relative time. */
 static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t duration_ns, struct err *err)
 {
     struct steady_clock clock;
@@ -155,7 +166,8 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
         return err_set(err, MCOMP_CANCELLED, "the snapshot process is stopping");
     (void)steady_clock_read(&clock, 0);
     if (rebuild->query.relative && clock.shift_ns != 0)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the clock of node %" PRIu32 " was stepped just now: run the command again", rebuild->node);
+        return err_set(err, MCOMP_OUT_OF_RANGE,
+                       "the clock of node %" PRIu32 " was stepped just now: run the command again", rebuild->node);
     return MCOMP_OK;
 }
 
@@ -168,7 +180,8 @@ static enum mcomp_status open_when_time_is_covered(struct rebuild *rebuild, stru
     enum mcomp_status code = wait_for_journal(rebuild, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
     if (code == MCOMP_OK)
         code = open_at_time(rebuild, journal, &is_final, err);
-    /* The time may be recent by the leader's clock, or the mark that reports a clock step may not have been written yet. */
+    /* The time may be recent by the leader's clock, or the mark that reports a clock step may not have been written
+     * yet. */
     bool awaits_marks = rebuild->by_marks && (rebuild->time.just_stepped || (code == MCOMP_OK && !is_final));
     if (is_recent || !awaits_marks)
         return code;
@@ -185,23 +198,27 @@ static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *
     close_store(rebuild);
     enum mcomp_status code = past_segment_init(&rebuild->past, journal_get_info(journal)->segment, err);
     if (code == MCOMP_OK && (rebuild->past.size != config->segment_size || rebuild->past.nodes != config->nodes))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the journal is of a grid with another segment_size or number of nodes");
+        code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the journal is of a grid with another segment_size or number of nodes");
     if (code == MCOMP_OK)
         code = open_store(rebuild, err);
     if (code == MCOMP_OK)
         code = apply_all(rebuild, journal, err);
-    /* Only a running server guarantees that nothing has changed since the last block. Otherwise the file may be an old copy. */
-    if (code == MCOMP_OK && !rebuild->by_marks && !journal_has_later_block(journal) && rebuild->last_block_ns < rebuild->mark.last_ns &&
-        !segment_is_served(config->grid, rebuild->node))
+    /* Only a running server guarantees that nothing has changed since the last block. Otherwise the file may be an old
+     * copy. */
+    if (code == MCOMP_OK && !rebuild->by_marks && !journal_has_later_block(journal) &&
+        rebuild->last_block_ns < rebuild->mark.last_ns && !segment_is_served(config->grid, rebuild->node))
         rebuild->mark = (struct journal_mark){rebuild->last_block_ns, rebuild->last_block_ns, 0};
     journal_close(journal);
     return code;
 }
 
-/** Yields zeros for an added node that has no mark up to the queried time. The other nodes then use their last mark before it joined. */
+/** Yields zeros for an added node that has no mark up to the queried time. The other nodes then use their last mark
+ *  before it joined. */
 static enum mcomp_status use_state_before_join(struct rebuild *rebuild, struct err *err)
 {
-    uint64_t time_ns = rebuild->query.utc_ns < rebuild->growth.joined_ns ? rebuild->query.utc_ns : rebuild->growth.joined_ns;
+    uint64_t time_ns =
+        rebuild->query.utc_ns < rebuild->growth.joined_ns ? rebuild->query.utc_ns : rebuild->growth.joined_ns;
     rebuild->time = (struct journal_time){.steady_ns = time_ns};
     rebuild->mark = (struct journal_mark){time_ns, time_ns, 0};
     return open_store(rebuild, err);
@@ -216,16 +233,20 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     rebuild->by_marks = rebuild->growth.nodes > 1 && rebuild->query.utc_ns >= rebuild->growth.marks_from_ns;
     if (code == MCOMP_OK)
         code = open_when_time_is_covered(rebuild, &journal, err);
-    if (code == MCOMP_OUT_OF_RANGE && rebuild->growth.joined_ns && rebuild->query.utc_ns <= rebuild->growth.joined_ns + JOURNAL_JOIN_LAG_NS)
+    if (code == MCOMP_OUT_OF_RANGE && rebuild->growth.joined_ns &&
+        rebuild->query.utc_ns <= rebuild->growth.joined_ns + JOURNAL_JOIN_LAG_NS)
         return use_state_before_join(rebuild, err);
     if (code == MCOMP_OK)
         code = apply_journal(rebuild, journal, err);
     /* A time during a restore resolves to the last point before the restore. Journal marks follow the same rule. */
     while (code == MCOMP_OK && !past_segment_is_consistent(&rebuild->past)) {
         rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
-        if (rebuild->by_marks || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns, err) != MCOMP_OK)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
-                           "in progress");
+        if (rebuild->by_marks || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name,
+                                                      rebuild->mark.last_ns, err) != MCOMP_OK)
+            return err_set(
+                err, MCOMP_FAILED_PRECONDITION,
+                "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
+                "in progress");
         code = apply_journal(rebuild, journal, err);
     }
     if (code == MCOMP_OK)
@@ -290,7 +311,8 @@ const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild)
 }
 
 enum mcomp_status rebuild_start(struct rebuild **out, const struct snapd *snapd, struct timeline_query query,
-                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
+                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg,
+                                struct err *err)
 {
     struct rebuild *rebuild = calloc(1, sizeof *rebuild);
     *out = NULL;

@@ -19,11 +19,11 @@
 struct window_store {
     const char *directory; /* borrowed */
     int fd;
-    uint8_t *mapping;      /* large enough for all requested windows; the file backs the first `used` */
+    uint8_t *mapping; /* large enough for all requested windows; the file backs the first `used` */
     uint64_t mapped_bytes;
     uint32_t used;
-    int sys_errno;         /* errno of the failed allocation, or 0 */
-    uint32_t slot[];       /* for each window of the segment: its position in the mapping, NOT_REQUESTED or NOT_WRITTEN */
+    int sys_errno;   /* errno of the failed allocation, or 0 */
+    uint32_t slot[]; /* for each window of the segment: its position in the mapping, NOT_REQUESTED or NOT_WRITTEN */
 };
 
 static enum mcomp_status map_file(struct window_store *store, struct err *err)
@@ -46,8 +46,8 @@ static enum mcomp_status map_file(struct window_store *store, struct err *err)
     return MCOMP_OK;
 }
 
-enum mcomp_status window_store_open(struct window_store **out, const char *directory, uint64_t base, uint64_t size, const struct snapshot_ranges *ranges,
-                                    struct err *err)
+enum mcomp_status window_store_open(struct window_store **out, const char *directory, uint64_t base, uint64_t size,
+                                    const struct snapshot_ranges *ranges, struct err *err)
 {
     uint64_t windows = (size + SNAPSHOT_CHUNK_BYTES - 1) / SNAPSHOT_CHUNK_BYTES;
     struct window_store *store = calloc(1, sizeof *store + windows * sizeof *store->slot);
@@ -83,15 +83,18 @@ void window_store_close(struct window_store *store)
 
 static uint8_t *find_window(const struct window_store *store, uint64_t index)
 {
-    return store->slot[index] < NOT_WRITTEN ? store->mapping + (uint64_t)store->slot[index] * SNAPSHOT_CHUNK_BYTES : NULL;
+    return store->slot[index] < NOT_WRITTEN ? store->mapping + (uint64_t)store->slot[index] * SNAPSHOT_CHUNK_BYTES
+                                            : NULL;
 }
 
 uint8_t *window_store_get(struct window_store *store, uint64_t index)
 {
     if (store->slot[index] == NOT_WRITTEN && !store->sys_errno) {
-        /* Allocate the disk space first, or a full disk would raise SIGBUS when the mapping is written. On ZFS, which reserves nothing, it still can. */
+        /* Allocate the disk space first, or a full disk would raise SIGBUS when the mapping is written. On ZFS, which
+         * reserves nothing, it still can. */
         do
-            store->sys_errno = posix_fallocate(store->fd, (off_t)store->used * SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES);
+            store->sys_errno =
+                posix_fallocate(store->fd, (off_t)store->used * SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES);
         while (store->sys_errno == EINTR);
         if (!store->sys_errno)
             store->slot[index] = store->used++;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Scratch space for rebuilding one node's data. A window (SNAPSHOT_CHUNK_BYTES) uses disk space only if it was requested and has been written. The backing
- *  file is unlinked, so it is freed however the process exits. Not thread-safe. */
+/** Scratch space for rebuilding one node's data. A window (SNAPSHOT_CHUNK_BYTES) uses disk space only if it was
+ *  requested and has been written. The backing file is unlinked, so it is freed however the process exits. Not
+ *  thread-safe. */
 #ifndef SNAPD_PAST_WINDOW_STORE_H
 #define SNAPD_PAST_WINDOW_STORE_H
 
@@ -9,16 +10,17 @@
 
 struct window_store;
 
-/** Creates a store in `directory`, which is borrowed, for those windows of the segment [base, base + size) that overlap `ranges`.
+/** Creates a store in `directory`, which is borrowed, for those windows of the segment [base, base + size) that overlap
+ *  `ranges`.
  *  Errors: RESOURCE_EXHAUSTED; those of creating and mapping a file. */
-MUST_CHECK enum mcomp_status window_store_open(struct window_store **store, const char *directory, uint64_t base, uint64_t size,
-                                               const struct snapshot_ranges *ranges, struct err *err);
+MUST_CHECK enum mcomp_status window_store_open(struct window_store **store, const char *directory, uint64_t base,
+                                               uint64_t size, const struct snapshot_ranges *ranges, struct err *err);
 
 /** Frees the store and its file. Accepts NULL. */
 void window_store_close(struct window_store *store);
 
-/** Returns the memory of the segment's window with this index, which starts as zeros. Returns NULL if the window was not requested, or if the disk is full,
- *  which window_store_check() then reports. */
+/** Returns the memory of the segment's window with this index, which starts as zeros. Returns NULL if the window was
+ *  not requested, or if the disk is full, which window_store_check() then reports. */
 uint8_t *window_store_get(struct window_store *store, uint64_t index);
 
 /** Returns an error if window_store_get() failed to allocate a requested window. */

@@ -21,8 +21,9 @@ static bool read_cpu_times(struct cpu_sample *sample)
     FILE *file = fopen("/proc/stat", "re");
     if (!file)
         return false;
-    int found = fscanf(file, "cpu %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64, &user, &nice, &system,
-                       &idle, &disk, &interrupt, &soft, &stolen);
+    int found =
+        fscanf(file, "cpu %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64,
+               &user, &nice, &system, &idle, &disk, &interrupt, &soft, &stolen);
     fclose(file);
     if (found != 8)
         return false;
@@ -44,24 +45,29 @@ void yield_sample(struct yield_state *yield, uint64_t now_ns, uint64_t server_ns
 void yield_add_sample(struct yield_state *yield, const struct cpu_sample *sample)
 {
     const struct cpu_sample *seen = &yield->last_sample;
-    bool comparable = seen->server_ns && sample->server_ns >= seen->server_ns && sample->now_ns < seen->now_ns + 10 * YIELD_SAMPLE_NS;
-    bool server_busy = comparable && (sample->server_ns - seen->server_ns) * SERVER_BUSY_DIVISOR >= sample->now_ns - seen->now_ns;
+    bool comparable =
+        seen->server_ns && sample->server_ns >= seen->server_ns && sample->now_ns < seen->now_ns + 10 * YIELD_SAMPLE_NS;
+    bool server_busy =
+        comparable && (sample->server_ns - seen->server_ns) * SERVER_BUSY_DIVISOR >= sample->now_ns - seen->now_ns;
     yield->busy = server_busy && (sample->idle - seen->idle) * IDLE_DIVISOR < sample->total - seen->total;
     yield->last_sample = *sample;
 }
 
-/** Returns true if the capture is ahead: the used fraction of preserve_limit is at most the captured fraction of the segment. The remaining space then
- *  suffices, since ever fewer pages need preserving. */
+/** Returns true if the capture is ahead: the used fraction of preserve_limit is at most the captured fraction of the
+ *  segment. The remaining space then suffices, since ever fewer pages need preserving. */
 static bool has_preserve_space(const struct yield_progress *progress)
 {
-    return progress->limit >= progress->size || (double)progress->preserved * (double)progress->size <= (double)progress->position * (double)progress->limit;
+    return progress->limit >= progress->size ||
+           (double)progress->preserved * (double)progress->size <= (double)progress->position * (double)progress->limit;
 }
 
-/** The threshold is quadratic because most pages are preserved early. Later writes mostly hit pages that are already captured or preserved. */
+/** The threshold is quadratic because most pages are preserved early. Later writes mostly hit pages that are already
+ *  captured or preserved. */
 bool yield_is_urgent(const struct yield_progress *progress)
 {
     double left = 1 - (double)progress->position / (double)progress->size;
-    return progress->limit < progress->size && (double)progress->preserved > (1 - left * left) * (double)progress->limit;
+    return progress->limit < progress->size &&
+           (double)progress->preserved > (1 - left * left) * (double)progress->limit;
 }
 
 uint64_t yield_pause_ns(struct yield_state *yield, const struct yield_progress *progress)

@@ -42,7 +42,8 @@ bool journal_checkpoint_get(const struct journal *journal, struct journal_locati
 struct journal_stored_location journal_checkpoint_encode(const struct journal *journal, const struct journal_info *info)
 {
     const struct journal_location *begin = &journal->synced.checkpoint;
-    const struct journal_stored_location stored = {.offset = begin->offset, .position = begin->position, .previous_checksum = begin->previous_checksum};
+    const struct journal_stored_location stored = {
+        .offset = begin->offset, .position = begin->position, .previous_checksum = begin->previous_checksum};
     /* After a power cut, the blocks of an open gap are overwritten, so the header must not point into one. */
     bool may_be_in_gap = journal->synced.in_gap && memcmp(&stored, &journal->header.unfinished, sizeof stored) != 0;
     return is_unfinished(begin, info) && !may_be_in_gap ? stored : (struct journal_stored_location){0};
@@ -57,7 +58,8 @@ bool journal_checkpoint_needs_header(const struct journal *journal)
 void journal_checkpoint_resume(struct journal *journal, const struct journal_block_header *last)
 {
     const struct journal_stored_location *stored = &journal->header.unfinished;
-    if (last->position + last->bytes <= stored->position) /* the block precedes the checkpoint, so its stripe number belongs to an earlier one */
+    /* the block precedes the checkpoint, so its stripe number belongs to an earlier one */
+    if (last->position + last->bytes <= stored->position)
         return;
     journal->cursor.checkpoint = (struct journal_location){stored->offset, stored->position, stored->previous_checksum};
     journal->cursor.checkpoint_stripe = last->checkpoint_stripe;

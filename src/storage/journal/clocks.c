@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Journal timestamps: the steady clock that stamps blocks and checkpoints, and the header fields that map steady times to wall-clock times. */
+/* Journal timestamps: the steady clock that stamps blocks and checkpoints, and the header fields that map steady times
+ * to wall-clock times. */
 #include <string.h>
 
 #include "base/steady_clock.h"
@@ -25,13 +26,15 @@ uint64_t journal_now(struct journal *journal)
     bool measured = true;
     if (!journal->has_clock) {
         uint64_t boot_id = system_boot_id();
-        last_ns = max_time(max_time(last_ns, journal->info.checkpoints[0].since_ns), timeline_newest_ns(&clocks->blocks));
+        last_ns =
+            max_time(max_time(last_ns, journal->info.checkpoints[0].since_ns), timeline_newest_ns(&clocks->blocks));
         measured = is_same_boot(clocks, boot_id, last_ns);
         clocks->boot_id = boot_id;
         journal->has_clock = true;
     }
     struct steady_clock clock = {.origin_ns = clocks->origin_ns, .shift_ns = clocks->blocks.span[0].shift_ns};
-    journal->now_ns = measured ? steady_clock_read(&clock, last_ns) : steady_clock_start(&clock, clock.shift_ns, last_ns);
+    journal->now_ns =
+        measured ? steady_clock_read(&clock, last_ns) : steady_clock_start(&clock, clock.shift_ns, last_ns);
     clocks->origin_ns = clock.origin_ns;
     if (timeline_observe(&clocks->blocks, last_ns, journal->now_ns, clock.shift_ns, measured) || !measured)
         journal->clocks_changed = true;
@@ -77,7 +80,8 @@ enum mcomp_status journal_record_times(struct journal *journal, struct err *err)
     const struct journal_checkpoint *newest = &journal->info.checkpoints[0];
     uint64_t now_ns = journal_now(journal);
     bool begins_serving = newest->base.offset && !newest->served_ns && !journal->paused;
-    bool has_first_mark = newest->base.offset && !newest->first_mark_ns && journal->last_mark.first_ns && journal->last_mark.position >= newest->end;
+    bool has_first_mark = newest->base.offset && !newest->first_mark_ns && journal->last_mark.first_ns &&
+                          journal->last_mark.position >= newest->end;
     if (!begins_serving && !has_first_mark && !journal->clocks_changed)
         return MCOMP_OK;
     struct journal_info info = journal->info;

@@ -69,6 +69,7 @@ void journal_filesystem_disable_cow(int fd)
     int flags = 0;
     if (filesystem_type(fd) != BTRFS_SUPER_MAGIC || ioctl(fd, FS_IOC_GETFLAGS, &flags) != 0)
         return;
-    flags = (flags | FS_NOCOW_FL) & ~(FS_COMPR_FL | FS_NOCOMP_FL); /* btrfs rejects NOCOW if either compression flag is set */
+    /* btrfs rejects NOCOW if either compression flag is set */
+    flags = (flags | FS_NOCOW_FL) & ~(FS_COMPR_FL | FS_NOCOMP_FL);
     (void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* journal_filesystem_warning() reports a failure */
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** On-disk format of a journal, version 1: two header pages, followed by blocks. Integers are little-endian. Private to this directory and its tests. */
+/** On-disk format of a journal, version 1: two header pages, followed by blocks. Integers are little-endian. Private to
+ *  this directory and its tests. */
 #ifndef STORAGE_JOURNAL_FORMAT_H
 #define STORAGE_JOURNAL_FORMAT_H
 
@@ -8,7 +9,7 @@
 
 #include "storage/journal/journal.h"
 
-#define JOURNAL_PAGE 4096u /* block lengths are multiples of this */
+#define JOURNAL_PAGE 4096u                        /* block lengths are multiples of this */
 #define JOURNAL_FIRST_BLOCK_AT (2 * JOURNAL_PAGE) /* offset of the first block */
 #define JOURNAL_FORMAT 1u
 #define JOURNAL_HEADER_MAGIC UINT64_C(0x0a314c4e524a434d) /* the bytes "MCJRNL1\n" */
@@ -35,7 +36,8 @@ struct journal_stored_times {
     uint64_t served_ns, first_mark_ns;
 };
 
-/** Relates the steady times in the file to wall clocks. All zero in files of version 0.3.0, whose times are wall times. */
+/** Relates the steady times in the file to wall clocks. All zero in files of version 0.3.0, whose times are wall
+ *  times. */
 struct journal_clocks {
     uint64_t boot_id;       /* id of the boot for which origin_ns is valid */
     uint64_t origin_ns;     /* origin of the steady clock that stamps blocks and bases */
@@ -43,11 +45,12 @@ struct journal_clocks {
     struct timeline marks;  /* steps of the wall clocks of the snapshot leaders, which timestamp the marks */
 };
 
-/** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear only one, and either page alone is
- *  current after a completed update. If both are valid, the higher sequence wins. Version 0.3.0 updated only the older page, and left file_bytes zero. */
+/** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear
+ *  only one, and either page alone is current after a completed update. If both are valid, the higher sequence wins.
+ *  Version 0.3.0 updated only the older page, and left file_bytes zero. */
 struct journal_header {
     uint64_t magic;
-    uint32_t checksum;          /* CRC-32C of the rest of the page */
+    uint32_t checksum; /* CRC-32C of the rest of the page */
     uint32_t format;
     uint64_t required_features; /* JOURNAL_NEEDS_ bits, which a reader must understand */
     uint64_t sequence;          /* incremented by each update */
@@ -60,10 +63,11 @@ struct journal_header {
     uint32_t base_previous_checksum;
     uint32_t outdated;
     uint32_t may_lag;
-    uint32_t salvaged;          /* padding in earlier releases */
-    uint64_t file_bytes;        /* size of the file; a shorter file was truncated */
-    uint64_t synced_position;   /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
-    uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */
+    uint32_t salvaged;   /* padding in earlier releases */
+    uint64_t file_bytes; /* size of the file; a shorter file was truncated */
+    /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
+    uint64_t synced_position;
+    uint64_t synced_ns; /* when the record before synced_position was written; used only in error messages */
     uint64_t generation;
     uint32_t stale;
     uint32_t fork_supersedes;
@@ -77,7 +81,8 @@ struct journal_header {
     struct journal_clocks clocks;
     uint8_t unused_too[112];
 };
-_Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct journal_header, segment) == 512, "format");
+_Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct journal_header, segment) == 512,
+               "format");
 
 /** The header of a block. It is followed by records and perhaps a stamp, and padded with zeros to `length`. */
 struct journal_block_header {
@@ -90,12 +95,14 @@ struct journal_block_header {
     uint32_t checkpoint_stripe; /* earlier blocks have all stripes below this one for the checkpoint in progress */
     uint64_t id;                /* id of the journal; clients do not know it, so their data cannot imitate a block */
     uint64_t position;
-    uint64_t durable_position;  /* position up to which the journal was durable when this block was written; never inside an unfinished gap */
-    uint64_t time_ns;           /* steady time of the write; never less than in the previous block */
+    /* position up to which the journal was durable when this block was written; never inside an unfinished gap */
+    uint64_t durable_position;
+    uint64_t time_ns;                        /* steady time of the write; never less than in the previous block */
     struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero */
-    uint64_t newest_mark_ns;    /* time of the newest mark up to this block; zero in files of version 0.3.0 */
-    uint32_t paused;            /* 1 if the node was not serving clients, as during a restore */
-    uint32_t stamp_bytes;       /* length of the struct journal_stamp after the records, or 0; earlier versions take it for padding */
+    uint64_t newest_mark_ns; /* time of the newest mark up to this block; zero in files of version 0.3.0 */
+    uint32_t paused;         /* 1 if the node was not serving clients, as during a restore */
+    /* length of the struct journal_stamp after the records, or 0; earlier versions take it for padding */
+    uint32_t stamp_bytes;
 };
 _Static_assert(sizeof(struct journal_block_header) == 128 && sizeof(struct journal_stamp) == 32, "format");
 

@@ -6,57 +6,61 @@
 #include "storage/journal/format.h"
 
 #define JOURNAL_PATH_BYTES 4352u
-#define JOURNAL_STAGING_BYTES (JOURNAL_BLOCK_BYTES + JOURNAL_PAGE) /* size of the largest block, unless it holds one oversized record */
+/* size of the largest block, unless it holds one oversized record */
+#define JOURNAL_STAGING_BYTES (JOURNAL_BLOCK_BYTES + JOURNAL_PAGE)
 
 /** The read or write cursor of a journal. */
 struct journal_cursor {
     struct journal_location next; /* location of the next block */
-    uint64_t last; /* offset of the previous block, or 0 */
-    bool in_gap;   /* the cursor is between JOURNAL_GAP_BEGIN and JOURNAL_GAP_END */
-    struct journal_stamp stamp;         /* stamp of the previous block */
-    struct journal_location checkpoint; /* first block of the checkpoint that was started last, if known (checkpoint.h) */
-    uint32_t checkpoint_stripe;         /* first stripe that this checkpoint lacks */
+    uint64_t last;                /* offset of the previous block, or 0 */
+    bool in_gap;                  /* the cursor is between JOURNAL_GAP_BEGIN and JOURNAL_GAP_END */
+    struct journal_stamp stamp;   /* stamp of the previous block */
+    /* first block of the checkpoint that was started last, if known (checkpoint.h) */
+    struct journal_location checkpoint;
+    uint32_t checkpoint_stripe; /* first stripe that this checkpoint lacks */
 };
 
 struct journal {
     int fd;
-    int direct;                      /* the same file opened with O_DIRECT, or -1 if that is unsupported */
-    uint8_t *staging;                /* owned; aligned buffer of JOURNAL_STAGING_BYTES for direct I/O */
+    int direct;       /* the same file opened with O_DIRECT, or -1 if that is unsupported */
+    uint8_t *staging; /* owned; aligned buffer of JOURNAL_STAGING_BYTES for direct I/O */
     char path[JOURNAL_PATH_BYTES];
-    struct journal_header header;    /* the newest durable header */
-    struct journal_info info;        /* `header`, decoded */
-    uint32_t header_page;            /* index of a header page that is known to be current; an update writes the other page first */
-    bool allows_damage;              /* opened for salvage, so a truncated file or a possibly outdated header is not an error */
-    uint64_t expected_position;      /* position that the journal must reach; set by journal_expect_position() */
-    uint64_t bytes;                  /* file size */
+    struct journal_header header; /* the newest durable header */
+    struct journal_info info;     /* `header`, decoded */
+    /* index of a header page that is known to be current; an update writes the other page first */
+    uint32_t header_page;
+    bool allows_damage; /* opened for salvage, so a truncated file or a possibly outdated header is not an error */
+    uint64_t expected_position; /* position that the journal must reach; set by journal_expect_position() */
+    uint64_t bytes;             /* file size */
     struct journal_cursor cursor;
-    struct journal_cursor synced;    /* `cursor` as of the last sync */
-    uint64_t durable_position;       /* a replay that stops before this position has found damage */
-    uint64_t unwritten_offset;       /* from this offset on, the file may be allocated but unwritten */
-    uint64_t mean_block_bytes;       /* moving average of the length of the blocks written */
-    uint64_t last_ns;                /* time of the last block that was read, or written with records */
-    uint64_t lost_position, lost_ns; /* after DATA_LOSS: end position and time of the newest block that is known to have existed */
-    uint64_t read;                   /* total length of the blocks read, to detect a cycle */
-    bool is_read_only;               /* opened read-only, while another process may write */
-    uint64_t until_ns;               /* reading stops at the first block after this time; UINT64_MAX for no limit */
-    bool reached_limit;              /* reading has stopped at until_ns */
-    uint64_t until_position;         /* reading stops at this position; UINT64_MAX for no limit */
+    struct journal_cursor synced; /* `cursor` as of the last sync */
+    uint64_t durable_position;    /* a replay that stops before this position has found damage */
+    uint64_t unwritten_offset;    /* from this offset on, the file may be allocated but unwritten */
+    uint64_t mean_block_bytes;    /* moving average of the length of the blocks written */
+    uint64_t last_ns;             /* time of the last block that was read, or written with records */
+    /* after DATA_LOSS: end position and time of the newest block that is known to have existed */
+    uint64_t lost_position, lost_ns;
+    uint64_t read;           /* total length of the blocks read, to detect a cycle */
+    bool is_read_only;       /* opened read-only, while another process may write */
+    uint64_t until_ns;       /* reading stops at the first block after this time; UINT64_MAX for no limit */
+    bool reached_limit;      /* reading has stopped at until_ns */
+    uint64_t until_position; /* reading stops at this position; UINT64_MAX for no limit */
     struct journal_mark mark[JOURNAL_MARKS]; /* marks for the next block */
     uint32_t marks;
-    struct journal_mark last_mark;   /* the last mark that was appended successfully */
-    struct journal_stamp stamp;      /* stamp for the next block */
-    uint64_t newest_mark_ns;         /* time of the newest mark; copied into the next block's header */
-    bool paused;                     /* the node is not serving clients; copied into the next block's header */
-    struct journal_clocks clocks;    /* current values, written with each header */
-    bool clocks_changed;             /* `clocks` differs from the header on disk */
-    const _Atomic bool *cancel;      /* borrowed, or NULL; see journal_set_cancel_flag() */
-    bool has_clock;                  /* journal_now() has been called */
-    uint64_t now_ns;                 /* last result of journal_now() */
+    struct journal_mark last_mark; /* the last mark that was appended successfully */
+    struct journal_stamp stamp;    /* stamp for the next block */
+    uint64_t newest_mark_ns;       /* time of the newest mark; copied into the next block's header */
+    bool paused;                   /* the node is not serving clients; copied into the next block's header */
+    struct journal_clocks clocks;  /* current values, written with each header */
+    bool clocks_changed;           /* `clocks` differs from the header on disk */
+    const _Atomic bool *cancel;    /* borrowed, or NULL; see journal_set_cancel_flag() */
+    bool has_clock;                /* journal_now() has been called */
+    uint64_t now_ns;               /* last result of journal_now() */
     /* Read buffer. */
-    bool unbuffered;                 /* read only the bytes that are needed */
-    uint8_t *buffer;                 /* owned */
-    uint64_t buffer_bytes;           /* capacity of `buffer` */
-    uint64_t buffer_at, buffer_end;  /* range of the file that is in `buffer` */
+    bool unbuffered;                /* read only the bytes that are needed */
+    uint8_t *buffer;                /* owned */
+    uint64_t buffer_bytes;          /* capacity of `buffer` */
+    uint64_t buffer_at, buffer_end; /* range of the file that is in `buffer` */
 };
 
 /** Reads exactly `bytes`. Returns false and sets errno on failure, to EIO if the file is too short. */
@@ -65,24 +69,30 @@ bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset);
 /** Reads both header pages and selects the current one. Errors: as journal_open(). */
 MUST_CHECK enum mcomp_status journal_read_header(struct journal *journal, struct err *err);
 
-/** Like journal_open(), but accepts any file with one valid header page. *damage gets the error that journal_open() would have returned, or MCOMP_OK. */
-MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *directory, const char *name, struct err *damage, struct err *err);
+/** Like journal_open(), but accepts any file with one valid header page. *damage gets the error that journal_open()
+ *  would have returned, or MCOMP_OK. */
+MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *directory, const char *name,
+                                                  struct err *damage, struct err *err);
 
 /** Opens the file without locking it, and reads its header. Errors: as journal_open(). */
-MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, const char *directory, const char *name, struct err *err);
+MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, const char *directory, const char *name,
+                                                    struct err *err);
 
 /** Appends a block of another journal, with its flags, time and marks. Errors: as journal_append(). */
-MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err);
+MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block,
+                                                 struct err *err);
 
-/** Sets *found to the block at `location` if it is valid and follows the previous block, else to NULL. The pointer is valid until the next call.
- *  Errors: UNIMPLEMENTED; those of read(2). */
-MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
-                                          struct err *err);
+/** Sets *found to the block at `location` if it is valid and follows the previous block, else to NULL. The pointer is
+ *  valid until the next call. Errors: UNIMPLEMENTED; those of read(2). */
+MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location,
+                                                const struct journal_block_header **found, struct err *err);
 
 /** Returns the start of the unfinished checkpoint for a new header with `info`. */
-struct journal_stored_location journal_checkpoint_encode(const struct journal *journal, const struct journal_info *info);
+struct journal_stored_location journal_checkpoint_encode(const struct journal *journal,
+                                                         const struct journal_info *info);
 
-/** Returns true if the header must be written before the next block, because it does not name the right unfinished checkpoint. */
+/** Returns true if the header must be written before the next block, because it does not name the right unfinished
+ *  checkpoint. */
 bool journal_checkpoint_needs_header(const struct journal *journal);
 
 /** Restores the unfinished checkpoint from the header and the last block. */
@@ -101,6 +111,7 @@ static inline void journal_drop_buffer(struct journal *journal)
 void journal_rewind(struct journal *journal);
 
 /** Returns the location of the block that follows `block`. */
-struct journal_location journal_location_after(const struct journal_location *location, const struct journal_block_header *block);
+struct journal_location journal_location_after(const struct journal_location *location,
+                                               const struct journal_block_header *block);
 
 #endif

@@ -23,7 +23,8 @@
 #include "storage/journal/internal.h"
 
 #define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
-#define AHEAD_BLOCK_BYTES (16u << 10) /* for blocks that are longer on average, writing everything twice costs more than it saves */
+/* for blocks that are longer on average, writing everything twice costs more than it saves */
+#define AHEAD_BLOCK_BYTES (16u << 10)
 #define HUGE_PAGE_BYTES (2u << 20)
 
 static const uint8_t zeros[JOURNAL_PAGE];
@@ -73,8 +74,8 @@ static bool write_parts(int fd, struct iovec *parts, int count, uint64_t offset)
     return true;
 }
 
-/** Like write_parts(), for whole pages. Uses direct I/O, because only a replay reads them, and filling the page cache takes time. Blocks that are too large
- *  for the staging buffer go through the cache. */
+/** Like write_parts(), for whole pages. Uses direct I/O, because only a replay reads them, and filling the page cache
+ *  takes time. Blocks that are too large for the staging buffer go through the cache. */
 static bool write_pages(struct journal *journal, struct iovec *parts, int count, size_t bytes, uint64_t offset)
 {
     struct iovec staged = {journal->staging, 0};
@@ -128,7 +129,8 @@ static void encode_header(struct journal_header *header, const struct journal_in
     header->outdated = info->outdated;
     header->may_lag = info->may_lag;
     header->salvaged = info->salvaged;
-    header->required_features = (info->replicated ? JOURNAL_NEEDS_COUNCIL : 0) | (info->grown ? JOURNAL_NEEDS_GROWTH : 0);
+    header->required_features =
+        (info->replicated ? JOURNAL_NEEDS_COUNCIL : 0) | (info->grown ? JOURNAL_NEEDS_GROWTH : 0);
     header->stale = info->stale;
     header->generation = info->generation;
     header->fork_history = info->fork.history;
@@ -137,12 +139,13 @@ static void encode_header(struct journal_header *header, const struct journal_in
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_checkpoint *start = &info->checkpoints[i];
         header->checkpoints[i] = (struct journal_stored_checkpoint){.offset = start->base.offset,
-                                                         .position = start->base.position,
-                                                         .end = start->end,
-                                                         .since_ns = start->since_ns,
-                                                         .previous_checksum = start->base.previous_checksum,
-                                                         .follows_damage = start->follows_damage};
-        header->checkpoint_times[i] = (struct journal_stored_times){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
+                                                                    .position = start->base.position,
+                                                                    .end = start->end,
+                                                                    .since_ns = start->since_ns,
+                                                                    .previous_checksum = start->base.previous_checksum,
+                                                                    .follows_damage = start->follows_damage};
+        header->checkpoint_times[i] =
+            (struct journal_stored_times){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
     }
     memcpy(header->segment, info->segment, sizeof header->segment);
 }
@@ -152,26 +155,27 @@ static void decode_header(struct journal *journal)
     const struct journal_header *header = &journal->header;
     struct journal_info *info = &journal->info;
     *info = (struct journal_info){.id = header->id,
-                                    .bytes_id = header->bytes_id,
-                                    .redo_bytes = header->redo_bytes,
-                                    .base = {header->base_offset, header->base_position, header->base_previous_checksum},
-                                    .base_end = header->base_end,
-                                    .outdated = header->outdated != 0,
-                                    .may_lag = header->may_lag != 0,
-                                    .salvaged = header->salvaged != 0,
-                                    .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
-                                    .grown = header->required_features & JOURNAL_NEEDS_GROWTH,
-                                    .stale = header->stale != 0,
-                                    .generation = header->generation,
-                                    .fork = {header->fork_history, header->fork_lsn, header->fork_supersedes != 0}};
+                                  .bytes_id = header->bytes_id,
+                                  .redo_bytes = header->redo_bytes,
+                                  .base = {header->base_offset, header->base_position, header->base_previous_checksum},
+                                  .base_end = header->base_end,
+                                  .outdated = header->outdated != 0,
+                                  .may_lag = header->may_lag != 0,
+                                  .salvaged = header->salvaged != 0,
+                                  .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
+                                  .grown = header->required_features & JOURNAL_NEEDS_GROWTH,
+                                  .stale = header->stale != 0,
+                                  .generation = header->generation,
+                                  .fork = {header->fork_history, header->fork_lsn, header->fork_supersedes != 0}};
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_stored_checkpoint *start = &header->checkpoints[i];
-        info->checkpoints[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->previous_checksum},
-                                                 .end = start->end,
-                                                 .since_ns = start->since_ns,
-                                                 .served_ns = header->clocks.origin_ns ? header->checkpoint_times[i].served_ns : start->since_ns,
-                                                 .first_mark_ns = header->checkpoint_times[i].first_mark_ns,
-                                                 .follows_damage = start->follows_damage != 0};
+        info->checkpoints[i] = (struct journal_checkpoint){
+            .base = {start->offset, start->position, start->previous_checksum},
+            .end = start->end,
+            .since_ns = start->since_ns,
+            .served_ns = header->clocks.origin_ns ? header->checkpoint_times[i].served_ns : start->since_ns,
+            .first_mark_ns = header->checkpoint_times[i].first_mark_ns,
+            .follows_damage = start->follows_damage != 0};
     }
     journal->clocks = header->clocks;
     journal->clocks_changed = false;
@@ -185,7 +189,8 @@ static bool write_header_page(const struct journal *journal, struct journal_head
 }
 
 /** Writes both pages, starting with the one that may be outdated or damaged. */
-static enum mcomp_status write_header(struct journal *journal, const struct journal_info *info, uint64_t sequence, struct err *err)
+static enum mcomp_status write_header(struct journal *journal, const struct journal_info *info, uint64_t sequence,
+                                      struct err *err)
 {
     const struct journal_header *old = &journal->header;
     bool advances = journal->durable_position > old->synced_position || info->id != old->id;
@@ -219,7 +224,8 @@ static bool is_block_offset(const struct journal *journal, uint64_t offset)
     return offset >= JOURNAL_FIRST_BLOCK_AT && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
 }
 
-/** Returns true if the valid page may be older than the invalid one. That is possible only in files last written by version 0.3.0. */
+/** Returns true if the valid page may be older than the invalid one. That is possible only in files last written by
+ *  version 0.3.0. */
 static bool may_be_outdated(const struct journal_header *valid, const struct journal_header *invalid)
 {
     bool is_first = valid->sequence <= 1 && memcmp(invalid, zeros, sizeof zeros) == 0;
@@ -238,16 +244,20 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
     journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
     journal->header = pages[journal->header_page];
     if (header->format != JOURNAL_FORMAT || header->required_features & ~(JOURNAL_NEEDS_COUNCIL | JOURNAL_NEEDS_GROWTH))
-        return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
-                       header->format, header->required_features);
+        return err_set(err, MCOMP_UNIMPLEMENTED,
+                       "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")",
+                       journal->path, header->format, header->required_features);
     decode_header(journal);
     if (journal->allows_damage)
         return MCOMP_OK;
-    if (!valid[!journal->header_page] && !journal->is_read_only && may_be_outdated(header, &pages[!journal->header_page]))
-        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, and its second copy may be outdated", journal->path);
+    if (!valid[!journal->header_page] && !journal->is_read_only &&
+        may_be_outdated(header, &pages[!journal->header_page]))
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, and its second copy may be outdated",
+                       journal->path);
     if (!journal->is_read_only && journal->bytes < header->file_bytes)
-        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes", journal->path,
-                       header->file_bytes, journal->bytes);
+        return err_set(err, MCOMP_DATA_LOSS,
+                       "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes",
+                       journal->path, header->file_bytes, journal->bytes);
     if (header->id == 0 || (header->base_offset != 0 && !is_block_offset(journal, header->base_offset)))
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, or the file was truncated", journal->path);
     return MCOMP_OK;
@@ -268,7 +278,8 @@ enum mcomp_status journal_expect_position(struct journal *journal, uint64_t posi
     journal->expected_position = position;
     if (journal->header.file_bytes == 0 || journal->header.synced_position >= position)
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is an old copy: it lacks changes that the node had written to it", journal->path);
+    return err_set(err, MCOMP_DATA_LOSS,
+                   "the journal %s is an old copy: it lacks changes that the node had written to it", journal->path);
 }
 
 enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err)
@@ -284,7 +295,8 @@ enum mcomp_status journal_verify_file(const struct journal *journal, struct err 
         return err_set(err, MCOMP_DATA_LOSS, "the journal was truncated");
     if (!journal_pread(journal->fd, pages, sizeof pages, 0))
         return err_sys(err, errno, "read the journal %s", journal->path);
-    if (memcmp(&pages[0], &journal->header, JOURNAL_PAGE) != 0 && memcmp(&pages[1], &journal->header, JOURNAL_PAGE) != 0)
+    if (memcmp(&pages[0], &journal->header, JOURNAL_PAGE) != 0 &&
+        memcmp(&pages[1], &journal->header, JOURNAL_PAGE) != 0)
         return err_set(err, MCOMP_DATA_LOSS, "the journal was overwritten");
     return MCOMP_OK;
 }
@@ -305,12 +317,14 @@ enum mcomp_status journal_generate_id(uint64_t *id, struct err *err)
 
 enum mcomp_status journal_reset(struct journal *journal, uint64_t position, struct err *err)
 {
-    struct journal_info info = {.redo_bytes = journal->info.redo_bytes, .replicated = journal->info.replicated, .fork = journal->info.fork};
+    struct journal_info info = {
+        .redo_bytes = journal->info.redo_bytes, .replicated = journal->info.replicated, .fork = journal->info.fork};
     memcpy(info.segment, journal->info.segment, sizeof info.segment);
     enum mcomp_status code = journal_generate_id(&info.id, err);
     if (code != MCOMP_OK)
         return code;
-    journal->cursor = journal->synced = (struct journal_cursor){.next = {.offset = JOURNAL_FIRST_BLOCK_AT, .position = position}};
+    journal->cursor = journal->synced =
+        (struct journal_cursor){.next = {.offset = JOURNAL_FIRST_BLOCK_AT, .position = position}};
     journal->durable_position = position;
     journal->expected_position = 0;
     journal->last_mark = (struct journal_mark){0};
@@ -337,7 +351,8 @@ static uint64_t retained_offset(const struct journal *journal)
     return journal->info.base.offset ? journal->info.base.offset : JOURNAL_FIRST_BLOCK_AT;
 }
 
-/** Returns true if a block fits with a page to spare. The spare page is for a JOURNAL_WRAP block, and keeps a full ring from looking empty. */
+/** Returns true if a block fits with a page to spare. The spare page is for a JOURNAL_WRAP block, and keeps a full ring
+ *  from looking empty. */
 static bool block_fits(const struct journal *journal, uint64_t offset, uint64_t length)
 {
     uint64_t kept = retained_offset(journal), limit = offset >= kept ? journal->bytes : kept;
@@ -358,11 +373,15 @@ uint64_t journal_free_bytes(const struct journal *journal)
 
 static enum mcomp_status fail_disk_full(const char *path, uint64_t bytes, uint64_t free, struct err *err)
 {
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64 " free: add space, or set another "
-                   "journal_directory or journal_size", path, bytes, free);
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                   "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64
+                   " free: add space, or set another "
+                   "journal_directory or journal_size",
+                   path, bytes, free);
 }
 
-/** Extends the file from `old_bytes` to `bytes`. Checks the free space first, so that a failure does not fill the disk for other programs. */
+/** Extends the file from `old_bytes` to `bytes`. Checks the free space first, so that a failure does not fill the disk
+ *  for other programs. */
 static enum mcomp_status allocate_file(int fd, const char *path, uint64_t old_bytes, uint64_t bytes, struct err *err)
 {
     struct statvfs space;
@@ -390,8 +409,8 @@ static enum mcomp_status grow_file(struct journal *journal, uint64_t bytes, stru
     return journal_write_info(journal, &journal->info, err);
 }
 
-/** Truncates the file to `bytes`. The newest checkpoint and all later records must be before that offset. Older checkpoints whose records wrap around
- *  the end of the ring are dropped. */
+/** Truncates the file to `bytes`. The newest checkpoint and all later records must be before that offset. Older
+ *  checkpoints whose records wrap around the end of the ring are dropped. */
 static enum mcomp_status shrink_file(struct journal *journal, uint64_t bytes, struct err *err)
 {
     struct journal_info info = journal->info;
@@ -421,17 +440,20 @@ enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct
 
 /* ---- writing ---- */
 
-struct journal_location journal_location_after(const struct journal_location *location, const struct journal_block_header *block)
+struct journal_location journal_location_after(const struct journal_location *location,
+                                               const struct journal_block_header *block)
 {
-    return (struct journal_location){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST_BLOCK_AT : location->offset + block->length,
-                                  .position = location->position + block->bytes,
-                                  .previous_checksum = block->checksum};
+    return (struct journal_location){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST_BLOCK_AT
+                                                                           : location->offset + block->length,
+                                     .position = location->position + block->bytes,
+                                     .previous_checksum = block->checksum};
 }
 
 /** Returns the length of a block with `bytes` of records. */
 static size_t block_length(size_t bytes, const struct journal_stamp *stamp)
 {
-    return (sizeof(struct journal_block_header) + bytes + (stamp->history ? sizeof *stamp : 0) + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
+    return (sizeof(struct journal_block_header) + bytes + (stamp->history ? sizeof *stamp : 0) + JOURNAL_PAGE - 1) /
+           JOURNAL_PAGE * JOURNAL_PAGE;
 }
 
 /** Returns the stamp that the next block gets if it has these flags. */
@@ -455,8 +477,10 @@ static bool is_cancelled(const struct journal *journal)
     return true;
 }
 
-/** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this journal. */
-static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records, struct journal_stamp stamp)
+/** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this
+ *  journal. */
+static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records,
+                       struct journal_stamp stamp)
 {
     block->stamp_bytes = stamp.history ? sizeof stamp : 0;
     size_t rest = block->length - sizeof *block - block->bytes - block->stamp_bytes;
@@ -466,17 +490,23 @@ static bool link_block(struct journal *journal, struct journal_block_header *blo
     block->durable_position = journal->durable_position;
     block->checkpoint_stripe = journal->cursor.checkpoint_stripe;
     block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
-    block->checksum = crc32c(crc32c(crc32c(block->checksum, records, block->bytes), &stamp, block->stamp_bytes), zeros, rest);
-    struct iovec parts[4] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {&stamp, block->stamp_bytes},
+    block->checksum =
+        crc32c(crc32c(crc32c(block->checksum, records, block->bytes), &stamp, block->stamp_bytes), zeros, rest);
+    struct iovec parts[4] = {{block, sizeof *block},
+                             {(void *)(uintptr_t)records, block->bytes},
+                             {&stamp, block->stamp_bytes},
                              {(void *)(uintptr_t)zeros, rest}};
-    /* The first check keeps garbage from getting a valid checksum. The second keeps a block that does not match its checksum from being synced. */
-    if (is_cancelled(journal) || !write_pages(journal, parts, 4, block->length, journal->cursor.next.offset) || is_cancelled(journal))
+    /* The first check keeps garbage from getting a valid checksum. The second keeps a block that does not match its
+     * checksum from being synced. */
+    if (is_cancelled(journal) || !write_pages(journal, parts, 4, block->length, journal->cursor.next.offset) ||
+        is_cancelled(journal))
         return false;
     journal->cursor.stamp = stamp;
     journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
     journal->cursor.last = journal->cursor.next.offset;
     journal->cursor.next = journal_location_after(&journal->cursor.next, block);
-    journal->cursor.in_gap = (journal->cursor.in_gap || block->flags & JOURNAL_GAP_BEGIN) && !(block->flags & JOURNAL_GAP_END);
+    journal->cursor.in_gap =
+        (journal->cursor.in_gap || block->flags & JOURNAL_GAP_BEGIN) && !(block->flags & JOURNAL_GAP_END);
     return true;
 }
 
@@ -517,14 +547,15 @@ static enum mcomp_status fail_write(struct journal *journal, const char *what, s
     return err_sys(err, reason, "%s the journal %s", what, journal->path);
 }
 
-/** Writes zeros ahead of the cursor. Syncing an unwritten extent also updates file system metadata and takes twice as long, so this pays that cost once for
- *  many short blocks. */
+/** Writes zeros ahead of the cursor. Syncing an unwritten extent also updates file system metadata and takes twice as
+ *  long, so this pays that cost once for many short blocks. */
 static bool write_zeros_ahead(struct journal *journal, size_t length)
 {
     struct iovec parts[AHEAD_PAGES];
     uint64_t from = journal->cursor.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
     journal->mean_block_bytes = (7 * journal->mean_block_bytes + length) / 8;
-    if (from <= journal->unwritten_offset || journal->mean_block_bytes > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
+    if (from <= journal->unwritten_offset || journal->mean_block_bytes > AHEAD_BLOCK_BYTES ||
+        from < retained_offset(journal) || until > journal->bytes) {
         journal->unwritten_offset = from > journal->unwritten_offset ? from : journal->unwritten_offset;
         return true;
     }
@@ -534,7 +565,8 @@ static bool write_zeros_ahead(struct journal *journal, size_t length)
     return write_pages(journal, parts, AHEAD_PAGES, sizeof zeros * AHEAD_PAGES, from);
 }
 
-enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, struct err *err)
+enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes,
+                                 struct err *err)
 {
     size_t length = block_length(bytes, next_stamp(journal, flags));
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
@@ -547,8 +579,10 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     }
     (void)journal_now(journal);
-    /* Write the header first, since the block's timestamp depends on its timeline, and its stripe number on the checkpoint that it names. */
-    if ((journal->clocks_changed || journal_checkpoint_needs_header(journal)) && journal_write_info(journal, &journal->info, err) != MCOMP_OK) {
+    /* Write the header first, since the block's timestamp depends on its timeline, and its stripe number on the
+     * checkpoint that it names. */
+    if ((journal->clocks_changed || journal_checkpoint_needs_header(journal)) &&
+        journal_write_info(journal, &journal->info, err) != MCOMP_OK) {
         discard_unsynced(journal);
         return err->code;
     }
@@ -559,14 +593,16 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err)
+enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block,
+                                      struct err *err)
 {
     struct journal_block_header copy = *block;
     const struct journal_stamp stamp = journal_block_stamp(block);
     copy.length = (uint32_t)block_length(copy.bytes, &stamp);
     if (!block_fits(journal, journal->cursor.next.offset, copy.length))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
-    return link_block(journal, &copy, (const uint8_t *)(block + 1), stamp) ? MCOMP_OK : fail_write(journal, "write to", err);
+    return link_block(journal, &copy, (const uint8_t *)(block + 1), stamp) ? MCOMP_OK
+                                                                           : fail_write(journal, "write to", err);
 }
 
 void journal_set_stamp(struct journal *journal, const struct journal_stamp *stamp)
@@ -610,12 +646,14 @@ uint64_t journal_synced_offset(const struct journal *journal)
 
 const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node)
 {
-    int bytes = snprintf(name, JOURNAL_NAME_BYTES, "%s.%" PRIu32 "%s" JOURNAL_SUFFIX, grid, node & ~JOURNAL_SECOND, node & JOURNAL_SECOND ? ".second" : "");
+    int bytes = snprintf(name, JOURNAL_NAME_BYTES, "%s.%" PRIu32 "%s" JOURNAL_SUFFIX, grid, node & ~JOURNAL_SECOND,
+                         node & JOURNAL_SECOND ? ".second" : "");
     MC_ASSERT(bytes > 0 && bytes < (int)JOURNAL_NAME_BYTES);
     return name;
 }
 
-/** Allocates the buffer for direct I/O, in a huge page if possible: the disk then gets one contiguous range instead of one for each page. */
+/** Allocates the buffer for direct I/O, in a huge page if possible: the disk then gets one contiguous range instead of
+ *  one for each page. */
 static uint8_t *allocate_staging(void)
 {
     _Static_assert(JOURNAL_STAGING_BYTES <= HUGE_PAGE_BYTES, "the buffer fits in a huge page");
@@ -625,13 +663,15 @@ static uint8_t *allocate_staging(void)
     return staging;
 }
 
-static enum mcomp_status open_file(struct journal **out, const char *directory, const char *name, const char *suffix, int flags, struct err *err)
+static enum mcomp_status open_file(struct journal **out, const char *directory, const char *name, const char *suffix,
+                                   int flags, struct err *err)
 {
     struct journal *journal = calloc(1, sizeof *journal);
     *out = NULL;
     if (!journal)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    if (snprintf(journal->path, sizeof journal->path, "%s/%s%s", directory, name, suffix) >= (int)sizeof journal->path) {
+    if (snprintf(journal->path, sizeof journal->path, "%s/%s%s", directory, name, suffix) >=
+        (int)sizeof journal->path) {
         free(journal);
         return err_sys(err, ENAMETOOLONG, "open the journal in %s", directory);
     }
@@ -661,7 +701,8 @@ static enum mcomp_status lock_file(const struct journal *journal, struct err *er
 void journal_rewind(struct journal *journal)
 {
     const struct journal_location first = {.offset = JOURNAL_FIRST_BLOCK_AT};
-    journal->cursor = journal->synced = (struct journal_cursor){.next = journal->info.base.offset ? journal->info.base : first};
+    journal->cursor = journal->synced =
+        (struct journal_cursor){.next = journal->info.base.offset ? journal->info.base : first};
     journal->durable_position = journal->info.base_end;
 }
 
@@ -676,8 +717,8 @@ static enum mcomp_status publish_file(struct journal *journal, const char *direc
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_create(struct journal **out, const char *directory, const char *name, uint64_t bytes, const struct journal_info *info,
-                                 struct err *err)
+enum mcomp_status journal_create(struct journal **out, const char *directory, const char *name, uint64_t bytes,
+                                 const struct journal_info *info, struct err *err)
 {
     struct journal *journal;
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && info->id != 0);
@@ -711,7 +752,8 @@ enum mcomp_status journal_create(struct journal **out, const char *directory, co
 }
 
 /** Opens a journal. If `damage` is NULL, a damaged file is an error. */
-static enum mcomp_status open_existing(struct journal **out, const char *directory, const char *name, struct err *damage, struct err *err)
+static enum mcomp_status open_existing(struct journal **out, const char *directory, const char *name,
+                                       struct err *damage, struct err *err)
 {
     struct journal *journal;
     struct stat st;
@@ -750,7 +792,8 @@ enum mcomp_status journal_open(struct journal **out, const char *directory, cons
     return open_existing(out, directory, name, NULL, err);
 }
 
-enum mcomp_status journal_open_damaged(struct journal **out, const char *directory, const char *name, struct err *damage, struct err *err)
+enum mcomp_status journal_open_damaged(struct journal **out, const char *directory, const char *name,
+                                       struct err *damage, struct err *err)
 {
     *damage = (struct err){.code = MCOMP_OK};
     return open_existing(out, directory, name, damage, err);

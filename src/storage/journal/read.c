@@ -12,12 +12,14 @@
 
 #define READ_BYTES (UINT64_C(8) << 20)  /* size of a read, unless a block is longer */
 #define AHEAD_BYTES (UINT64_C(8) << 20) /* read-ahead that is requested from the kernel */
-#define SEARCH_BYTES (UINT64_C(4) << 20)  /* how far to search for valid blocks after an invalid one, in addition to the length of the longest record */
+/* how far to search for valid blocks after an invalid one, in addition to the length of the longest record */
+#define SEARCH_BYTES (UINT64_C(4) << 20)
 
 /* ---- blocks ---- */
 
 /** Points *at to a range of the file, reading it into the buffer if necessary. The range must be within the file. */
-static enum mcomp_status read_range(struct journal *journal, uint64_t offset, uint64_t bytes, const uint8_t **at, struct err *err)
+static enum mcomp_status read_range(struct journal *journal, uint64_t offset, uint64_t bytes, const uint8_t **at,
+                                    struct err *err)
 {
     if (offset >= journal->buffer_at && offset + bytes <= journal->buffer_end) {
         *at = journal->buffer + (offset - journal->buffer_at);
@@ -29,7 +31,8 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
     if (length > journal->buffer_bytes) {
         uint8_t *larger = aligned_alloc(JOURNAL_PAGE, length);
         if (!larger)
-            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a block of %" PRIu64 " bytes of the journal %s", length, journal->path);
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                           "out of memory for a block of %" PRIu64 " bytes of the journal %s", length, journal->path);
         free(journal->buffer);
         journal->buffer = larger;
         journal->buffer_bytes = length;
@@ -48,7 +51,8 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
 }
 
 /** Sets *found to the header of one of this journal's blocks at `offset`, or NULL. Does not verify the checksum. */
-static enum mcomp_status find_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
+static enum mcomp_status find_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found,
+                                    struct err *err)
 {
     const uint8_t *at;
     *found = NULL;
@@ -56,14 +60,16 @@ static enum mcomp_status find_block(struct journal *journal, uint64_t offset, co
         return MCOMP_OK;
     enum mcomp_status code = read_range(journal, offset, JOURNAL_PAGE, &at, err);
     const struct journal_block_header *block = (const void *)at;
-    if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id && block->length % JOURNAL_PAGE == 0 &&
-        block->length <= journal->bytes - offset && block->length >= sizeof *block && block->bytes <= block->length - sizeof *block)
+    if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id &&
+        block->length % JOURNAL_PAGE == 0 && block->length <= journal->bytes - offset &&
+        block->length >= sizeof *block && block->bytes <= block->length - sizeof *block)
         *found = block;
     return code;
 }
 
 /** Sets *found to the block at `offset` if its checksum is valid, else to NULL. */
-static enum mcomp_status load_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
+static enum mcomp_status load_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found,
+                                    struct err *err)
 {
     const uint8_t *at;
     enum mcomp_status code = find_block(journal, offset, found, err);
@@ -72,7 +78,8 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
     uint32_t length = (*found)->length;
     code = read_range(journal, offset, length, &at, err);
     *found = (const void *)at;
-    if (code != MCOMP_OK || (*found)->length != length || (*found)->checksum != crc32c(0, at + JOURNAL_CHECKED_FROM, length - JOURNAL_CHECKED_FROM))
+    if (code != MCOMP_OK || (*found)->length != length ||
+        (*found)->checksum != crc32c(0, at + JOURNAL_CHECKED_FROM, length - JOURNAL_CHECKED_FROM))
         *found = NULL;
     return code;
 }
@@ -88,8 +95,8 @@ struct journal_stamp journal_block_stamp(const struct journal_block_header *bloc
 
 /* ---- the chain ---- */
 
-enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
-                                     struct err *err)
+enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location,
+                                     const struct journal_block_header **found, struct err *err)
 {
     enum mcomp_status code = load_block(journal, location->offset, found, err);
     if (code != MCOMP_OK || !*found)
@@ -97,7 +104,8 @@ enum mcomp_status journal_load_block(struct journal *journal, const struct journ
     if ((*found)->position != location->position || (*found)->previous_checksum != location->previous_checksum)
         *found = NULL;
     else if ((*found)->flags & ~JOURNAL_FLAGS_KNOWN)
-        return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (flags %" PRIx32 ")", journal->path, (*found)->flags);
+        return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (flags %" PRIx32 ")",
+                       journal->path, (*found)->flags);
     if (*found && (*found)->time_ns > journal->until_ns && location->position >= journal->info.base_end) {
         *found = NULL;
         journal->reached_limit = true;
@@ -105,17 +113,21 @@ enum mcomp_status journal_load_block(struct journal *journal, const struct journ
     return MCOMP_OK;
 }
 
-static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_location *location, struct err *err)
+static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_location *location,
+                                      struct err *err)
 {
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
         clock_format_utc(journal_to_utc(journal, journal->last_ns), time);
-    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, location->offset,
-                   time);
+    return err_set(err, MCOMP_DATA_LOSS,
+                   "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path,
+                   location->offset, time);
 }
 
-/** Sets *truncated if the file ends at or in the block at `location`. The writer always leaves a free page after a block. */
-static enum mcomp_status check_truncation(struct journal *journal, const struct journal_location *location, bool *truncated, struct err *err)
+/** Sets *truncated if the file ends at or in the block at `location`. The writer always leaves a free page after a
+ *  block. */
+static enum mcomp_status check_truncation(struct journal *journal, const struct journal_location *location,
+                                          bool *truncated, struct err *err)
 {
     const uint8_t *page;
     *truncated = location->offset > journal->bytes - JOURNAL_PAGE;
@@ -123,20 +135,24 @@ static enum mcomp_status check_truncation(struct journal *journal, const struct 
     if (code != MCOMP_OK || *truncated)
         return code;
     const struct journal_block_header *block = (const void *)page;
-    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id && block->position == location->position &&
-                 block->length > journal->bytes - location->offset;
+    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id &&
+                 block->position == location->position && block->length > journal->bytes - location->offset;
     return MCOMP_OK;
 }
 
-/** Searches past `location` for blocks that were written later, and raises *durable to the highest durable position that they record. Blocks from the
- *  same sync say nothing about each other's durability, so each block that is found extends the search. */
-static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *location, uint64_t *durable, struct err *err)
+/** Searches past `location` for blocks that were written later, and raises *durable to the highest durable position
+ *  that they record. Blocks from the same sync say nothing about each other's durability, so each block that is found
+ *  extends the search. */
+static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *location,
+                                           uint64_t *durable, struct err *err)
 {
     const uint64_t window = SEARCH_BYTES + 2 * journal->info.redo_bytes, ring = journal->bytes - JOURNAL_FIRST_BLOCK_AT;
     uint64_t until = window;
     for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
         const struct journal_block_header *block;
-        enum mcomp_status code = find_block(journal, JOURNAL_FIRST_BLOCK_AT + (location->offset - JOURNAL_FIRST_BLOCK_AT + distance) % ring, &block, err);
+        enum mcomp_status code =
+            find_block(journal, JOURNAL_FIRST_BLOCK_AT + (location->offset - JOURNAL_FIRST_BLOCK_AT + distance) % ring,
+                       &block, err);
         if (code != MCOMP_OK)
             return code;
         if (!block || block->position < location->position)
@@ -146,16 +162,18 @@ static enum mcomp_status find_later_blocks(struct journal *journal, const struct
             journal->lost_position = block->position + block->bytes;
             journal->lost_ns = block->time_ns;
         }
-        if (journal->is_read_only && *durable > location->position) /* stop here, or a reader could follow a running writer forever */
+        /* stop here, or a reader could follow a running writer forever */
+        if (journal->is_read_only && *durable > location->position)
             break;
         until = distance + block->length + window;
     }
     return MCOMP_OK;
 }
 
-/** Call when there is no valid block at `location`. Returns OK if that can be a write torn by a power cut. Returns DATA_LOSS if the header, a later
- *  block or journal_expect_position() shows that the missing data had been durable. */
-static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_location *location, struct err *err)
+/** Call when there is no valid block at `location`. Returns OK if that can be a write torn by a power cut. Returns
+ *  DATA_LOSS if the header, a later block or journal_expect_position() shows that the missing data had been durable. */
+static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_location *location,
+                                          struct err *err)
 {
     const struct journal_header *header = &journal->header;
     uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
@@ -174,7 +192,8 @@ static enum mcomp_status check_for_damage(struct journal *journal, const struct 
 }
 
 /** Sets *found if the gap that starts at `location` is closed by a JOURNAL_GAP_END block. */
-static enum mcomp_status find_gap_end(struct journal *journal, struct journal_location location, bool *found, struct err *err)
+static enum mcomp_status find_gap_end(struct journal *journal, struct journal_location location, bool *found,
+                                      struct err *err)
 {
     uint64_t read = journal->read;
     *found = false;
@@ -208,23 +227,29 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
         if (block->flags & JOURNAL_GAP_BEGIN && !journal->cursor.in_gap) {
             code = find_gap_end(journal, journal->cursor.next, &journal->cursor.in_gap, err);
             if (code == MCOMP_OK && journal->cursor.in_gap)
-                code = journal_load_block(journal, &journal->cursor.next, &block, err); /* reload the block, since find_gap_end() has replaced the buffer */
+                /* reload the block, since find_gap_end() has replaced the buffer */
+                code = journal_load_block(journal, &journal->cursor.next, &block, err);
             if (code != MCOMP_OK || !journal->cursor.in_gap)
                 return code;
         }
         journal->read += block ? block->length : 0;
         if (!block || journal->read > journal->bytes)
             return fail_damaged(journal, &journal->cursor.next, err);
-        journal->cursor = (struct journal_cursor){.next = journal_location_after(&journal->cursor.next, block),
-                                            .last = journal->cursor.next.offset,
-                                            .in_gap = journal->cursor.in_gap && !(block->flags & JOURNAL_GAP_END)};
+        journal->cursor =
+            (struct journal_cursor){.next = journal_location_after(&journal->cursor.next, block),
+                                    .last = journal->cursor.next.offset,
+                                    .in_gap = journal->cursor.in_gap && !(block->flags & JOURNAL_GAP_END)};
         journal->synced = journal->cursor;
         journal->durable_position = journal->cursor.in_gap ? journal->durable_position : journal->cursor.next.position;
         journal->last_ns = block->time_ns;
         *end = false;
     } while (block->flags & JOURNAL_WRAP);
-    *out = (struct journal_block){.position = block->position, .time_ns = block->time_ns, .records = (const uint8_t *)(block + 1), .bytes = block->bytes,
-                                  .in_gap = block->flags & JOURNAL_GAP_BEGIN, .paused = block->paused != 0};
+    *out = (struct journal_block){.position = block->position,
+                                  .time_ns = block->time_ns,
+                                  .records = (const uint8_t *)(block + 1),
+                                  .bytes = block->bytes,
+                                  .in_gap = block->flags & JOURNAL_GAP_BEGIN,
+                                  .paused = block->paused != 0};
     memcpy(out->mark, block->mark, sizeof out->mark);
     return MCOMP_OK;
 }
@@ -246,12 +271,14 @@ enum mcomp_status journal_read(struct journal *journal, struct journal_block *ou
     if ((code == MCOMP_OK && (!*end || journal->reached_limit)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
         return code;
     if (code == MCOMP_OK && journal->info.outdated && journal->until_ns != UINT64_MAX)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
+        return err_set(err, MCOMP_OUT_OF_RANGE,
+                       "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
     struct err ignored;
     journal_drop_buffer(journal);
     if (journal_load_block(journal, &journal->info.base, &base, &ignored) == MCOMP_OK && base)
         return code;
-    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has just overwritten the changes of that time: try a later time");
+    return err_set(err, MCOMP_OUT_OF_RANGE,
+                   "the journal has just overwritten the changes of that time: try a later time");
 }
 
 enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err)
@@ -261,13 +288,18 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
         journal_rewind(journal);
         return MCOMP_OK;
     }
-    enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST_BLOCK_AT ? load_block(journal, last, &block, err) : MCOMP_OK;
+    enum mcomp_status code =
+        last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST_BLOCK_AT ? load_block(journal, last, &block, err) : MCOMP_OK;
     if (code != MCOMP_OK)
         return code;
-    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST_BLOCK_AT || !block || block->position + block->bytes < journal->expected_position)
-        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
+    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST_BLOCK_AT || !block ||
+        block->position + block->bytes < journal->expected_position)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64,
+                       journal->path, last);
     const struct journal_location location = {.offset = last, .position = block->position};
-    journal->cursor = journal->synced = (struct journal_cursor){.next = journal_location_after(&location, block), .last = last, .in_gap = true,
+    journal->cursor = journal->synced = (struct journal_cursor){.next = journal_location_after(&location, block),
+                                                                .last = last,
+                                                                .in_gap = true,
                                                                 .stamp = journal_block_stamp(block)};
     journal->durable_position = block->durable_position;
     journal->now_ns = block->time_ns;

@@ -58,24 +58,28 @@ static enum mcomp_status scan_from(struct journal_scan *scan, const struct journ
     return MCOMP_OK;
 }
 
-/** Finds the usable part, trying the newest checkpoint first. If that is damaged, an older one may still give the data up to the damage. */
+/** Finds the usable part, trying the newest checkpoint first. If that is damaged, an older one may still give the data
+ *  up to the damage. */
 static enum mcomp_status find_usable_part(struct journal_scan *scan, struct err *err)
 {
     const struct journal_info info = scan->file->info;
     struct journal_checkpoint newest = {.base = info.base, .end = info.base_end};
     bool base_was_in_lost_page = !info.base.offset && scan->file->allows_damage && scan->file->header.file_bytes == 0;
-    if (base_was_in_lost_page) /* the lost header page named the first checkpoint, so a replay from the first block includes it */
+    /* the lost header page named the first checkpoint, so a replay from the first block includes it */
+    if (base_was_in_lost_page)
         newest.base.offset = JOURNAL_FIRST_BLOCK_AT;
     enum mcomp_status code = newest.base.offset ? scan_from(scan, &newest, err) : MCOMP_OK;
-    for (uint32_t i = 0; code == MCOMP_OK && !scan->start.base.offset && i < JOURNAL_CHECKPOINTS && info.checkpoints[i].base.offset; i++)
+    for (uint32_t i = 0;
+         code == MCOMP_OK && !scan->start.base.offset && i < JOURNAL_CHECKPOINTS && info.checkpoints[i].base.offset;
+         i++)
         if (info.checkpoints[i].base.position < newest.base.position)
             code = scan_from(scan, &info.checkpoints[i], err);
     scan->file->info = info;
     return code;
 }
 
-enum mcomp_status journal_scan(struct journal_scan *scan, const char *directory, const char *name, uint64_t expected_id, uint64_t expected_position,
-                               struct err *err)
+enum mcomp_status journal_scan(struct journal_scan *scan, const char *directory, const char *name, uint64_t expected_id,
+                               uint64_t expected_position, struct err *err)
 {
     *scan = (struct journal_scan){0};
     enum mcomp_status code = journal_open_damaged(&scan->file, directory, name, &scan->damage, err);
@@ -111,7 +115,8 @@ static enum mcomp_status copy_blocks(struct journal_scan *scan, struct journal *
     return code == MCOMP_OK ? journal_sync(copy, err) : code;
 }
 
-enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *directory, const char *name, uint64_t id, struct err *err)
+enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *directory, const char *name, uint64_t id,
+                                      struct err *err)
 {
     struct journal_info info = scan->file->info;
     uint64_t bytes = JOURNAL_FIRST_BLOCK_AT + scan->bytes + JOURNAL_PAGE;
@@ -125,8 +130,10 @@ enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *dir
     /* Move the readable history to now. Otherwise a read at a time within the lost changes would return older data. */
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++)
         info.checkpoints[i] = (struct journal_checkpoint){0};
-    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = info.base_end, .since_ns = journal_now(scan->file)});
-    enum mcomp_status code = journal_create(&copy, directory, name, bytes > JOURNAL_BYTES_MIN ? bytes : JOURNAL_BYTES_MIN, &info, err);
+    journal_info_add_base(&info, &(struct journal_checkpoint){
+                                     .base = info.base, .end = info.base_end, .since_ns = journal_now(scan->file)});
+    enum mcomp_status code =
+        journal_create(&copy, directory, name, bytes > JOURNAL_BYTES_MIN ? bytes : JOURNAL_BYTES_MIN, &info, err);
     if (code != MCOMP_OK)
         return code;
     copy->clocks = scan->file->clocks; /* the copied blocks keep their timestamps */

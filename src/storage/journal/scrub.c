@@ -14,18 +14,21 @@ static void drop_cache(const struct journal *journal, uint64_t offset, uint64_t 
     (void)posix_fadvise(journal->fd, (off_t)offset, (off_t)(bytes + READAHEAD_BYTES), POSIX_FADV_DONTNEED);
 }
 
-/** Verifies about `bytes` of blocks and advances *next, which is cleared at the end of the durable blocks. Returns the offset of a bad block, or 0. */
+/** Verifies about `bytes` of blocks and advances *next, which is cleared at the end of the durable blocks. Returns the
+ *  offset of a bad block, or 0. */
 static uint64_t verify_blocks(struct journal *journal, struct journal_location *next, uint64_t bytes)
 {
     const struct journal_header *header = &journal->header;
-    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end, bad_offset = 0;
+    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end,
+             bad_offset = 0;
     for (uint64_t verified = 0; !bad_offset && next->position < durable;) {
         const struct journal_block_header *block;
         struct err err;
         if (verified >= bytes)
             return 0;
         enum mcomp_status code = journal_load_block(journal, next, &block, &err);
-        if (code != MCOMP_OK && err.sys_errno != EIO) /* this error does not indicate damage, so retry in the next step */
+        /* this error does not indicate damage, so retry in the next step */
+        if (code != MCOMP_OK && err.sys_errno != EIO)
             return 0;
         if (code == MCOMP_OK && block) {
             verified += block->length;
@@ -41,7 +44,8 @@ static uint64_t verify_blocks(struct journal *journal, struct journal_location *
 uint64_t journal_scrub_step(struct journal_scrub *scrub, const char *directory, const char *name, uint64_t bytes)
 {
     struct journal *journal;
-    struct err ignored; /* errors are ignored here, since the writer checks the header and the path with journal_verify_file() */
+    /* errors are ignored here, since the writer checks the header and the path with journal_verify_file() */
+    struct err ignored;
     if (journal_open_read_only(&journal, directory, name, &ignored) != MCOMP_OK)
         return 0;
     const struct journal_location *base = &journal->info.base;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Positions a journal for replaying up to a past time or a mark. A running server may overwrite old checkpoints, so each one is checked before it is used. */
+/* Positions a journal for replaying up to a past time or a mark. A running server may overwrite old checkpoints, so
+ * each one is checked before it is used. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -41,25 +42,30 @@ enum mcomp_status journal_open_read_only(struct journal **out, const char *direc
     return code;
 }
 
-/** Sets *intact if a checkpoint and all later records have not been overwritten. The next newer checkpoint must be intact. */
+/** Sets *intact if a checkpoint and all later records have not been overwritten. The next newer checkpoint must be
+ *  intact. */
 static enum mcomp_status check_base_intact(struct journal *journal, uint32_t index, bool *intact, struct err *err)
 {
-    const struct journal_location *base = &journal->info.checkpoints[index].base, *newer = index ? &journal->info.checkpoints[index - 1].base : NULL;
+    const struct journal_location *base = &journal->info.checkpoints[index].base,
+                                  *newer = index ? &journal->info.checkpoints[index - 1].base : NULL;
     const struct journal_block_header *block;
     struct journal_block_header first;
     enum mcomp_status code = journal_load_block(journal, base, &block, err);
     *intact = code == MCOMP_OK && block;
     if (!*intact || !newer || base->offset < newer->offset)
         return code;
-    /* The records after this checkpoint wrap around to the start of the file, where the writer may already have overwritten them. */
+    /* The records after this checkpoint wrap around to the start of the file, where the writer may already have
+     * overwritten them. */
     if (!journal_pread(journal->fd, &first, sizeof first, JOURNAL_FIRST_BLOCK_AT))
         return err_sys(err, errno, "read the journal %s", journal->path);
     *intact = first.position <= newer->position;
     return MCOMP_OK;
 }
 
-/** Opens the file, and sets *count to the number of bases that are not overwritten yet. Errors: NOT_FOUND if there is none. */
-static enum mcomp_status open_reader(struct journal **out, const char *directory, const char *name, uint32_t *count, struct err *err)
+/** Opens the file, and sets *count to the number of bases that are not overwritten yet. Errors: NOT_FOUND if there is
+ *  none. */
+static enum mcomp_status open_reader(struct journal **out, const char *directory, const char *name, uint32_t *count,
+                                     struct err *err)
 {
     struct journal *journal;
     *out = NULL;
@@ -108,7 +114,8 @@ static const struct timeline *select_timeline(const struct journal *journal, boo
     return by_marks ? &journal->clocks.marks : &journal->clocks.blocks;
 }
 
-/** Returns the earliest time that can be rebuilt from the newest `count` checkpoints, or 0. Version 0.3.0 did not record their first marks. */
+/** Returns the earliest time that can be rebuilt from the newest `count` checkpoints, or 0. Version 0.3.0 did not
+ *  record their first marks. */
 static uint64_t first_readable_time(const struct journal *journal, uint32_t count, bool by_marks)
 {
     uint64_t first_ns = 0;
@@ -119,17 +126,24 @@ static uint64_t first_readable_time(const struct journal *journal, uint32_t coun
     return first_ns;
 }
 
-/** Fails a request for a time before the oldest base. Suggests a larger journal only if older bases have been overwritten. */
-static enum mcomp_status fail_too_early(const struct journal *journal, uint32_t count, uint64_t since_utc_ns, struct err *err)
+/** Fails a request for a time before the oldest base. Suggests a larger journal only if older bases have been
+ *  overwritten. */
+static enum mcomp_status fail_too_early(const struct journal *journal, uint32_t count, uint64_t since_utc_ns,
+                                        struct err *err)
 {
     char since[CLOCK_TEXT_BYTES];
     clock_format_utc(since_utc_ns + 999999999u, since);
-    if (count < JOURNAL_CHECKPOINTS && journal->info.checkpoints[count].base.offset == 0) /* there never was an older base */
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has had all data since %s: choose a time from then on", since);
-    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal reaches back to %s: choose a time from then on. A larger journal_size keeps more", since);
+    /* there never was an older base */
+    if (count < JOURNAL_CHECKPOINTS && journal->info.checkpoints[count].base.offset == 0)
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has had all data since %s: choose a time from then on",
+                       since);
+    return err_set(err, MCOMP_OUT_OF_RANGE,
+                   "the journal reaches back to %s: choose a time from then on. A larger journal_size keeps more",
+                   since);
 }
 
-enum mcomp_status journal_get_history_start(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err)
+enum mcomp_status journal_get_history_start(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns,
+                                            uint64_t *since_ns, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
@@ -143,13 +157,14 @@ enum mcomp_status journal_get_history_start(const char *directory, const char *n
     uint64_t first_ns = journal->info.outdated ? 0 : first_readable_time(journal, count, by_marks);
     *since_ns = first_ns ? timeline_earliest_resolvable(select_timeline(journal, by_marks), first_ns, now_utc_ns) : 0;
     if (!*since_ns)
-        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present", journal->path);
+        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present",
+                       journal->path);
     journal_close(journal);
     return code;
 }
 
-enum mcomp_status journal_find_time(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
-                                    struct journal_time *time, struct err *err)
+enum mcomp_status journal_find_time(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns,
+                                    struct timeline_query query, struct journal_time *time, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
@@ -159,7 +174,8 @@ enum mcomp_status journal_find_time(const char *directory, const char *name, boo
     const struct timeline *timeline = select_timeline(journal, by_marks);
     const struct timeline_span *local = journal->clocks.blocks.span;
     uint64_t now_ns = journal_now(journal); /* detect a clock step that the server may not have recorded yet */
-    *time = (struct journal_time){.just_stepped = local[1].from_ns && local[1].shift_ns != local[0].shift_ns && now_ns < local[1].until_ns + JOURNAL_MARK_NS};
+    *time = (struct journal_time){.just_stepped = local[1].from_ns && local[1].shift_ns != local[0].shift_ns &&
+                                                  now_ns < local[1].until_ns + JOURNAL_MARK_NS};
     code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
     time->shift_ns = time->steady_ns - query.utc_ns;
     time->is_future = query.utc_ns > now_utc_ns + TIMELINE_AHEAD_NS && time->shift_ns == timeline->span[0].shift_ns;
@@ -169,7 +185,8 @@ enum mcomp_status journal_find_time(const char *directory, const char *name, boo
     return code;
 }
 
-enum mcomp_status journal_open_at_time(struct journal **out, const char *directory, const char *name, uint64_t until_ns, struct err *err)
+enum mcomp_status journal_open_at_time(struct journal **out, const char *directory, const char *name, uint64_t until_ns,
+                                       struct err *err)
 {
     struct journal *journal;
     uint32_t count, i = 0;
@@ -179,7 +196,10 @@ enum mcomp_status journal_open_at_time(struct journal **out, const char *directo
     while (i < count && journal->info.checkpoints[i].since_ns > until_ns)
         i++;
     if (i == count)
-        return return_or_close(out, journal, fail_too_early(journal, count, journal_to_utc(journal, journal->info.checkpoints[count - 1].since_ns), err));
+        return return_or_close(out, journal,
+                               fail_too_early(journal, count,
+                                              journal_to_utc(journal, journal->info.checkpoints[count - 1].since_ns),
+                                              err));
     rewind_to(journal, &journal->info.checkpoints[i]);
     journal->until_ns = until_ns;
     return return_or_close(out, journal, MCOMP_OK);
@@ -192,8 +212,10 @@ bool journal_has_later_block(const struct journal *journal)
 
 /* ---- marks ---- */
 
-/** Finds the last mark after the base that is not later than `until_ns`. Stops at the end, or at a later mark, which sets *has_later. */
-static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, struct journal_mark *found, bool *has_later, struct err *err)
+/** Finds the last mark after the base that is not later than `until_ns`. Stops at the end, or at a later mark, which
+ *  sets *has_later. */
+static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, struct journal_mark *found,
+                                   bool *has_later, struct err *err)
 {
     struct journal_block block;
     for (bool end = false;;) {
@@ -216,12 +238,15 @@ static enum mcomp_status fail_no_mark(const struct journal *journal, uint32_t co
     uint64_t first_ns = first_readable_time(journal, count, true);
     if (first_ns > until_ns)
         return fail_too_early(journal, count, timeline_to_utc(&journal->clocks.marks, first_ns), err);
-    return err_set(err, MCOMP_OUT_OF_RANGE, "the journals of all nodes have no moment in common up to this time: the snapshot processes were not all there. "
-                   "Choose a later time");
+    return err_set(
+        err, MCOMP_OUT_OF_RANGE,
+        "the journals of all nodes have no moment in common up to this time: the snapshot processes were not all there. "
+        "Choose a later time");
 }
 
-enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *directory, const char *name, uint64_t until_ns, struct journal_mark *found,
-                                            bool *is_final, struct err *err)
+enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *directory, const char *name,
+                                            uint64_t until_ns, struct journal_mark *found, bool *is_final,
+                                            struct err *err)
 {
     struct journal *journal;
     const struct journal_checkpoint *start = NULL;
@@ -260,15 +285,18 @@ struct mark_ring {
 static void add_mark(struct mark_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
 {
     const struct journal_mark_entry *last = ring->count ? &ring->at[(ring->count - 1) % JOURNAL_LISTED_MARKS] : NULL;
-    ring->count += !last || last->mark.position != mark->position; /* a mark at the same position replaces the previous entry */
+    /* a mark at the same position replaces the previous entry */
+    ring->count += !last || last->mark.position != mark->position;
     uint64_t at = (ring->count - 1) % JOURNAL_LISTED_MARKS;
     ring->at[at].mark = *mark;
     ring->written_ns[at] = written_ns;
 }
 
-/** Collects the marks after the checkpoint, and sets *changed_ns to the time of the last client change. Times are relative to the checkpoint, and
- *  exclude periods in which the node was not serving, because rolling back a restore's writes loses no client work. */
-static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *ring, uint64_t *changed_ns, struct err *err)
+/** Collects the marks after the checkpoint, and sets *changed_ns to the time of the last client change. Times are
+ *  relative to the checkpoint, and exclude periods in which the node was not serving, because rolling back a restore's
+ *  writes loses no client work. */
+static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *ring, uint64_t *changed_ns,
+                                    struct err *err)
 {
     struct journal_block block, previous = {.paused = true};
     uint64_t served_ns = 0;
@@ -278,7 +306,8 @@ static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *r
         enum mcomp_status code = journal_read(journal, &block, &end, err);
         if (code != MCOMP_OK || end)
             return code;
-        if (!block.paused && !previous.paused && block.time_ns > previous.time_ns && block.position >= journal->info.base_end)
+        if (!block.paused && !previous.paused && block.time_ns > previous.time_ns &&
+            block.position >= journal->info.base_end)
             served_ns += block.time_ns - previous.time_ns;
         if (block.bytes > 0 && !block.in_gap && !block.paused)
             *changed_ns = served_ns;
@@ -289,7 +318,8 @@ static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *r
 }
 
 /** Copies the marks from the ring, newest first, and returns their number. */
-static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS])
+static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns,
+                           struct journal_mark_entry marks[JOURNAL_LISTED_MARKS])
 {
     uint32_t count = 0;
     for (uint64_t i = ring->count; i > 0 && count < JOURNAL_LISTED_MARKS; i--, count++) {
@@ -300,7 +330,8 @@ static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, st
     return count;
 }
 
-enum mcomp_status journal_get_marks(const char *directory, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
+enum mcomp_status journal_get_marks(const char *directory, const char *name,
+                                    struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
                                     uint64_t *age_ns, struct err *err)
 {
     struct mark_ring ring = {0};
@@ -325,7 +356,8 @@ enum mcomp_status journal_get_marks(const char *directory, const char *name, str
     return code;
 }
 
-enum mcomp_status journal_open_at_mark(struct journal **out, const char *directory, const char *name, const struct journal_mark *mark, struct err *err)
+enum mcomp_status journal_open_at_mark(struct journal **out, const char *directory, const char *name,
+                                       const struct journal_mark *mark, struct err *err)
 {
     struct journal *journal;
     uint32_t count, i = 0;
@@ -335,7 +367,9 @@ enum mcomp_status journal_open_at_mark(struct journal **out, const char *directo
     while (i < count && journal->info.checkpoints[i].end > mark->position)
         i++;
     if (i == count)
-        return return_or_close(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
+        return return_or_close(
+            out, journal,
+            err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
     rewind_to(journal, &journal->info.checkpoints[i]);
     journal->until_position = mark->position;
     return return_or_close(out, journal, MCOMP_OK);

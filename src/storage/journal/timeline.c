@@ -62,7 +62,8 @@ static uint64_t span_last_utc(const struct timeline_span *span, uint64_t now_utc
     return span->until_ns ? span->until_ns - span->shift_ns : now_utc_ns + TIMELINE_AHEAD_NS;
 }
 
-/** Resolves a time that was given relative to now. Returns false if it is before a period of unmeasured length, such as a reboot. */
+/** Resolves a time that was given relative to now. Returns false if it is before a period of unmeasured length, such as
+ *  a reboot. */
 static bool resolve_relative_time(const struct timeline *timeline, uint64_t utc_ns, uint64_t *steady_ns)
 {
     uint32_t i = 0, count = count_spans(timeline);
@@ -72,19 +73,26 @@ static bool resolve_relative_time(const struct timeline *timeline, uint64_t utc_
     return (int64_t)(*steady_ns - timeline->span[i].from_ns) >= 0;
 }
 
-static enum mcomp_status refuse_ambiguous(const struct timeline *timeline, uint64_t earlier_ns, uint64_t later_ns, uint64_t now_utc_ns, struct err *err)
+static enum mcomp_status refuse_ambiguous(const struct timeline *timeline, uint64_t earlier_ns, uint64_t later_ns,
+                                          uint64_t now_utc_ns, struct err *err)
 {
     uint64_t now_ns = now_utc_ns + timeline->span[0].shift_ns, ignored;
-    uint64_t earlier_s = now_ns > earlier_ns ? (now_ns - earlier_ns) / SECOND_NS : 0, later_s = now_ns > later_ns ? (now_ns - later_ns) / SECOND_NS : 0;
+    uint64_t earlier_s = now_ns > earlier_ns ? (now_ns - earlier_ns) / SECOND_NS : 0,
+             later_s = now_ns > later_ns ? (now_ns - later_ns) / SECOND_NS : 0;
     if (!resolve_relative_time(timeline, earlier_ns - timeline->span[0].shift_ns, &ignored))
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set back, and showed this time before and after a restart: choose another time, or write a time "
-                       "after the restart as in @-5min");
-    return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set back, and showed this time twice, %" PRIu64 " s ago and %" PRIu64 " s ago: write @-%" PRIu64
-                   "s or @-%" PRIu64 "s", earlier_s, later_s, earlier_s, later_s);
+        return err_set(
+            err, MCOMP_OUT_OF_RANGE,
+            "the clock was set back, and showed this time before and after a restart: choose another time, or write a time "
+            "after the restart as in @-5min");
+    return err_set(err, MCOMP_OUT_OF_RANGE,
+                   "the clock was set back, and showed this time twice, %" PRIu64 " s ago and %" PRIu64
+                   " s ago: write @-%" PRIu64 "s or @-%" PRIu64 "s",
+                   earlier_s, later_s, earlier_s, later_s);
 }
 
 /** Resolves a wall-clock time that is outside all spans of the timeline. */
-static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64_t utc_ns, uint64_t now_utc_ns, uint64_t *steady_ns, struct err *err)
+static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64_t utc_ns, uint64_t now_utc_ns,
+                                         uint64_t *steady_ns, struct err *err)
 {
     const struct timeline_span *span = timeline->span;
     uint32_t count = count_spans(timeline);
@@ -95,19 +103,24 @@ static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64
         if (utc_ns < span_last_utc(&span[i + 1], now_utc_ns) || utc_ns > span_first_utc(&span[i]))
             continue;
         if (span[i].follows_gap) { /* the node was down, so the data is as at the end of the older span */
-            *steady_ns = utc_ns + span[i + 1].shift_ns < span[i].from_ns ? utc_ns + span[i + 1].shift_ns : span[i].from_ns - 1;
+            *steady_ns =
+                utc_ns + span[i + 1].shift_ns < span[i].from_ns ? utc_ns + span[i + 1].shift_ns : span[i].from_ns - 1;
             return MCOMP_OK;
         }
         if (utc_ns >= span_first_utc(&span[count - 1]))
-            return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set forward, and skipped this time: say how long ago it was, as in @-5min");
+            return err_set(err, MCOMP_OUT_OF_RANGE,
+                           "the clock was set forward, and skipped this time: say how long ago it was, as in @-5min");
     }
     *steady_ns = (int64_t)(utc_ns + span[count - 1].shift_ns) > 0 ? utc_ns + span[count - 1].shift_ns : 0;
     if (count == TIMELINE_SPANS)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal remembers only the last %u clock steps and restarts: choose a later time", TIMELINE_SPANS - 1);
+        return err_set(err, MCOMP_OUT_OF_RANGE,
+                       "the journal remembers only the last %u clock steps and restarts: choose a later time",
+                       TIMELINE_SPANS - 1);
     return MCOMP_OK;
 }
 
-enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timeline_query query, uint64_t now_utc_ns, uint64_t *steady_ns, struct err *err)
+enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timeline_query query, uint64_t now_utc_ns,
+                                   uint64_t *steady_ns, struct err *err)
 {
     bool found = false;
     if (query.relative && resolve_relative_time(timeline, query.utc_ns, steady_ns))
@@ -128,7 +141,8 @@ enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timel
 uint64_t timeline_earliest_resolvable(const struct timeline *timeline, uint64_t first_ns, uint64_t now_utc_ns)
 {
     const struct timeline_span *span = timeline->span;
-    uint32_t tail = 0, count = count_spans(timeline); /* the spans from 0 to `tail` have the same offset from the wall clock */
+    /* the spans from 0 to `tail` have the same offset from the wall clock */
+    uint32_t tail = 0, count = count_spans(timeline);
     while (tail + 1 < count && span[tail + 1].shift_ns == span[0].shift_ns)
         tail++;
     bool has_older = tail + 1 < count || count == TIMELINE_SPANS;

@@ -7,9 +7,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* When a thread exits, the kernel walks its robust list and expects a futex at a fixed offset from each entry. The list is in private memory, so a process
- * with write access to the futex cannot corrupt it. The C library uses the list only for robust mutexes, which mcomp does not have; its list is restored
- * when we unregister. */
+/* When a thread exits, the kernel walks its robust list and expects a futex at a fixed offset from each entry. The list
+ * is in private memory, so a process with write access to the futex cannot corrupt it. The C library uses the list only
+ * for robust mutexes, which mcomp does not have; its list is restored when we unregister. */
 static struct {
     pthread_mutex_t lock; /* protects the fields below */
     struct robust_list_head head;

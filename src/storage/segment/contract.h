@@ -13,7 +13,8 @@
 /** Asserts a condition that is too expensive to check in release builds. */
 #define CONTRACT(cond) MC_ASSERT(!MC_DEBUG || (cond))
 
-/** Number of ranges that this thread has locked with segment_hold_try(). It must be 0 before sleeping on a semaphore, to avoid self-deadlock. */
+/** Number of ranges that this thread has locked with segment_hold_try(). It must be 0 before sleeping on a semaphore,
+ *  to avoid self-deadlock. */
 extern _Thread_local uint32_t contract_held;
 
 /** Asserts that an operation's range is inside the segment. */
@@ -37,13 +38,15 @@ static inline bool contract_writer_is_idle(const struct segment *segment, uint32
 }
 
 /** Like contract_begin(), for operations that may write. Also asserts that the writer slot is idle. */
-static ALWAYS_INLINE void contract_begin_change(const struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length)
+static ALWAYS_INLINE void contract_begin_change(const struct segment *segment, uint32_t writer, uint64_t offset,
+                                                uint64_t length)
 {
     contract_begin(segment, offset, length);
     CONTRACT(contract_writer_is_idle(segment, writer));
 }
 
-static ALWAYS_INLINE enum segment_outcome contract_end_change(const struct segment *segment, uint32_t writer, enum segment_outcome outcome, bool wait)
+static ALWAYS_INLINE enum segment_outcome contract_end_change(const struct segment *segment, uint32_t writer,
+                                                              enum segment_outcome outcome, bool wait)
 {
     CONTRACT(contract_writer_is_idle(segment, writer));
     return contract_end(outcome, wait);
@@ -54,10 +57,12 @@ static ALWAYS_INLINE enum segment_outcome contract_end_change(const struct segme
 /** Returns true if the session is locked, presumably by the caller. */
 static inline bool contract_has_session(struct segment *segment, const struct lane_id *id)
 {
-    return id->session < segment->sessions.count && pthread_mutex_trylock(&segment->sessions.session[id->session].lock) == EBUSY;
+    return id->session < segment->sessions.count &&
+           pthread_mutex_trylock(&segment->sessions.session[id->session].lock) == EBUSY;
 }
 
-static inline bool contract_lane_has_state(const struct segment *segment, const struct lane_id *id, enum lane_state state)
+static inline bool contract_lane_has_state(const struct segment *segment, const struct lane_id *id,
+                                           enum lane_state state)
 {
     struct lane_view view;
     segment_lane_view(segment, id->session, id->lane, &view);

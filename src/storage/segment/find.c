@@ -25,9 +25,11 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
     found->journal = atomic_load(&header.copy.log_id);
     found->journal_last = atomic_load(&header.copy.log_last);
     found->generation = found->exists ? atomic_load(&header.copy.generation) : 0;
-    found->lost = found->exists && atomic_load(&header.restoring) != SEGMENT_RESTORE_NONE && atomic_load(&header.lost_s) != 0;
+    found->lost =
+        found->exists && atomic_load(&header.restoring) != SEGMENT_RESTORE_NONE && atomic_load(&header.lost_s) != 0;
     found->resyncing = found->exists && atomic_load(&header.copy.filling);
-    found->whole = found->exists && atomic_load(&header.restoring) == SEGMENT_RESTORE_NONE && !found->resyncing && !found->replaying;
+    found->whole = found->exists && atomic_load(&header.restoring) == SEGMENT_RESTORE_NONE && !found->resyncing &&
+                   !found->replaying;
     return MCOMP_OK;
 }
 

@@ -25,7 +25,8 @@ static enum mcomp_status store_count(int fd, const char *name, uint32_t count, u
     if (header == MAP_FAILED)
         return err_sys(err, errno, "map the header of shared memory %s", name);
     if (atomic_load(&header->ready) == LAYOUT_READY && atomic_load(&header->node_count) < count) {
-        atomic_fetch_or(&header->needs, LAYOUT_NEEDS_GROWTH); /* first, so that an older server never finds a count that it would ignore */
+        /* first, so that an older server never finds a count that it would ignore */
+        atomic_fetch_or(&header->needs, LAYOUT_NEEDS_GROWTH);
         atomic_store(&header->joined_ns, joined_ns);
         atomic_store(&header->node_count, count);
     }
@@ -33,7 +34,8 @@ static enum mcomp_status store_count(int fd, const char *name, uint32_t count, u
     return MCOMP_OK;
 }
 
-enum mcomp_status segment_raise_node_count(const char *grid, uint32_t node, uint32_t count, uint64_t joined_ns, struct err *err)
+enum mcomp_status segment_raise_node_count(const char *grid, uint32_t node, uint32_t count, uint64_t joined_ns,
+                                           struct err *err)
 {
     char name[OBJECT_NAME_BYTES];
     object_name(name, grid, node, "");
@@ -61,8 +63,8 @@ bool segment_is_pristine(struct segment *segment)
 {
     struct layout_header *header = segment->header;
     struct segment_writes writes;
-    if (atomic_load(&header->restoring) != SEGMENT_RESTORE_NONE || atomic_load(&header->restore_id) || atomic_load(&header->lost_before) ||
-        atomic_load(&segment->sessions.prepared) > 0)
+    if (atomic_load(&header->restoring) != SEGMENT_RESTORE_NONE || atomic_load(&header->restore_id) ||
+        atomic_load(&header->lost_before) || atomic_load(&segment->sessions.prepared) > 0)
         return false;
     segment_get_writes(segment, 0, segment->size, 0, &writes);
     return writes.written == 0;

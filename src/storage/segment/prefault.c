@@ -16,11 +16,11 @@
 #include "storage/segment/guard.h"
 #include "storage/segment/layout.h"
 
-#define AROUND_BYTES (64u << 10)            /* the kernel's fault-around size */
-#define CHECK_BYTES (UINT64_C(2) << 20)      /* interval between checks for a stop request */
-#define MEMORY_BYTES (UINT64_C(1) << 30)    /* interval between checks of free memory; needs 2 MiB of page tables */
-#define MARGIN_BYTES (UINT64_C(16) << 20)   /* memory to leave free */
-#define STEP_BYTES (UINT64_C(64) << 20)     /* unit of work for one thread */
+#define AROUND_BYTES (64u << 10)          /* the kernel's fault-around size */
+#define CHECK_BYTES (UINT64_C(2) << 20)   /* interval between checks for a stop request */
+#define MEMORY_BYTES (UINT64_C(1) << 30)  /* interval between checks of free memory; needs 2 MiB of page tables */
+#define MARGIN_BYTES (UINT64_C(16) << 20) /* memory to leave free */
+#define STEP_BYTES (UINT64_C(64) << 20)   /* unit of work for one thread */
 #define THREADS_MAX 16u
 
 /* ---- background prefaulting ---- */
@@ -33,15 +33,17 @@ struct prefault {
     atomic_bool stop;
 };
 
-/** Returns false if the thread should stop. That includes an unlinked object: touching its pages would allocate memory for nothing. */
+/** Returns false if the thread should stop. That includes an unlinked object: touching its pages would allocate memory
+ *  for nothing. */
 static bool should_continue(const struct prefault *prefault, uint64_t at)
 {
     struct stat st;
-    return !atomic_load_explicit(&prefault->stop, memory_order_relaxed) && fstat(prefault->fd, &st) == 0 && st.st_nlink > 0 &&
-           (at % MEMORY_BYTES != 0 || memory_free_now().bytes > MARGIN_BYTES);
+    return !atomic_load_explicit(&prefault->stop, memory_order_relaxed) && fstat(prefault->fd, &st) == 0 &&
+           st.st_nlink > 0 && (at % MEMORY_BYTES != 0 || memory_free_now().bytes > MARGIN_BYTES);
 }
 
-/* Prefaults by touching the pages. madvise() would hold a lock that every allocating thread needs, while this low-priority thread may wait long for a CPU. */
+/* Prefaults by touching the pages. madvise() would hold a lock that every allocating thread needs, while this
+ * low-priority thread may wait long for a CPU. */
 static void *prefault_main(void *arg)
 {
     const struct prefault *prefault = arg;
@@ -49,7 +51,8 @@ static void *prefault_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "prefault");
     priority_low();
     for (uint64_t at = 0; at < prefault->bytes; at += AROUND_BYTES)
-        if ((at % CHECK_BYTES == 0 && !should_continue(prefault, at)) || !guard_copy_out(&byte, prefault->base + at, sizeof byte))
+        if ((at % CHECK_BYTES == 0 && !should_continue(prefault, at)) ||
+            !guard_copy_out(&byte, prefault->base + at, sizeof byte))
             break;
     return NULL;
 }
@@ -85,8 +88,8 @@ void prefault_stop(struct prefault *prefault)
 struct madvise_job {
     uint8_t *base;
     uint64_t bytes;
-    int advice;          /* argument for madvise(2) */
-    uint64_t until_ns;   /* deadline on the monotonic clock */
+    int advice;        /* argument for madvise(2) */
+    uint64_t until_ns; /* deadline on the monotonic clock */
     _Atomic uint64_t next;
     atomic_bool aborted; /* stopped before completion */
 };
@@ -96,8 +99,9 @@ bool prefault_supports_collapse(void)
     return madvise(NULL, 0, MADV_COLLAPSE) == 0;
 }
 
-/** Asks the kernel to back [at, at + bytes) with huge pages. /dev/shm is usually mounted without them, which leaves only MADV_COLLAPSE, and that needs one
- *  small page allocated in each huge page. Anything not collapsed gets small pages. */
+/** Asks the kernel to back [at, at + bytes) with huge pages. /dev/shm is usually mounted without them, which leaves
+ *  only MADV_COLLAPSE, and that needs one small page allocated in each huge page. Anything not collapsed gets small
+ *  pages. */
 static void collapse_to_huge_pages(uint8_t *at, uint64_t bytes)
 {
     uint64_t aligned = bytes / LAYOUT_HUGE_BYTES * LAYOUT_HUGE_BYTES;
@@ -133,7 +137,8 @@ static bool madvise_in_parallel(struct madvise_job *work)
     uint64_t steps = (work->bytes + STEP_BYTES - 1) / STEP_BYTES;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned count = 0;
-    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < cpus && pthread_create(&thread[count], NULL, madvise_thread_main, work) == 0)
+    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < cpus &&
+           pthread_create(&thread[count], NULL, madvise_thread_main, work) == 0)
         count++;
     (void)madvise_thread_main(work);
     while (count > 0)
@@ -149,6 +154,9 @@ bool prefault_allocate(uint8_t *base, uint64_t bytes)
 
 void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t max_ms)
 {
-    struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + max_ms * UINT64_C(1000000)};
+    struct madvise_job work = {.base = base,
+                               .bytes = bytes,
+                               .advice = MADV_DONTNEED,
+                               .until_ns = clock_mono_ns() + max_ms * UINT64_C(1000000)};
     (void)madvise_in_parallel(&work);
 }

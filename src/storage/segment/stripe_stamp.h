@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Optimistic reads for hot loops: the inline form of segment_look() and segment_stood_still(), one stripe at a time.
  *
- *  Take a stamp of each stripe before the first load from it, and check all stamps after the last load from any. If they are unchanged, the bytes formed a
- *  consistent state. Until then they may be arbitrary, so load each value that is checked only once. */
+ *  Take a stamp of each stripe before the first load from it, and check all stamps after the last load from any. If
+ *  they are unchanged, the bytes formed a consistent state. Until then they may be arbitrary, so load each value that
+ *  is checked only once. */
 #ifndef STORAGE_SEGMENT_STRIPE_STAMP_H
 #define STORAGE_SEGMENT_STRIPE_STAMP_H
 
 #include "storage/segment/copy.h"
 #include "storage/segment/layout.h"
 
-/** The parts of a segment's mapping that optimistic readers use. Valid while the segment is open. Callers must check their offsets. */
+/** The parts of a segment's mapping that optimistic readers use. Valid while the segment is open. Callers must check
+ *  their offsets. */
 struct segment_mapping {
     const uint8_t *bytes;
     const struct stripe *stripes;

@@ -20,7 +20,8 @@ void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uin
 }
 
 /** Returns the entry with the given name, or NULL. */
-static const struct copy_scheduler_file *find_file(const struct copy_scheduler_file *files, uint32_t count, const char *name)
+static const struct copy_scheduler_file *find_file(const struct copy_scheduler_file *files, uint32_t count,
+                                                   const char *name)
 {
     for (uint32_t i = 0; i < count; i++)
         if (strcmp(files[i].name, name) == 0)
@@ -28,7 +29,8 @@ static const struct copy_scheduler_file *find_file(const struct copy_scheduler_f
     return NULL;
 }
 
-void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
+void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapshot_entry *entries, size_t count,
+                              uint64_t now_ns)
 {
     const struct copy_scheduler_file *before = copies->file;
     uint32_t known = copies->files;
@@ -80,7 +82,8 @@ bool copy_scheduler_pick(const struct copy_scheduler *copies, uint64_t now_ns, u
     return false;
 }
 
-void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
+void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, uint32_t node,
+                              enum copies_outcome outcome, uint64_t now_ns)
 {
     MC_ASSERT(number < copies->files && node < copies->nodes);
     struct copy_scheduler_file *file = &copies->file[number];
@@ -104,7 +107,9 @@ void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, ui
     }
     copies->node[node].unusable = outcome == COPIES_SAME_DIRECTORY || outcome == COPIES_UNSUPPORTED;
     copies->node[node].until_ns = now_ns + backoff_ns;
-    copies->node[node].backoff_ns = outcome != COPIES_FAILED ? 0 : 2 * backoff_ns < COPIES_BACKOFF_MAX_NS ? 2 * backoff_ns : COPIES_BACKOFF_MAX_NS;
+    copies->node[node].backoff_ns = outcome != COPIES_FAILED                 ? 0
+                                    : 2 * backoff_ns < COPIES_BACKOFF_MAX_NS ? 2 * backoff_ns
+                                                                             : COPIES_BACKOFF_MAX_NS;
 }
 
 uint64_t copy_scheduler_next_due_ns(const struct copy_scheduler *copies, uint64_t now_ns)

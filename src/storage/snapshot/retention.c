@@ -8,7 +8,8 @@
 #define DAY_NS (24 * HOUR_NS)
 
 /** Returns true if a newer file is already kept for the same period. */
-static bool is_period_covered(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i, uint64_t period_ns, uint8_t reason)
+static bool is_period_covered(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i,
+                              uint64_t period_ns, uint8_t reason)
 {
     uint64_t period = entries[i].cut_utc_ns / period_ns;
     while (i-- > 0)
@@ -18,7 +19,8 @@ static bool is_period_covered(const struct snapshot_entry *entries, const uint8_
 }
 
 /** Retains the last file of each period (hour or day), for the latest `periods` periods that have a file. */
-static void retain_by_period(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns, uint32_t periods, uint8_t reason)
+static void retain_by_period(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns,
+                             uint32_t periods, uint8_t reason)
 {
     for (size_t i = 0; i < count && periods > 0; i++) {
         if (!entries[i].sound || is_period_covered(entries, reasons, i, period_ns, reason))
@@ -51,7 +53,8 @@ static uint32_t count_newer_by_user(const struct snapshot_entry *entries, const 
     return count;
 }
 
-void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count, uint8_t *reasons)
+void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count,
+                      uint8_t *reasons)
 {
     uint32_t keep = retention->keep ? retention->keep : 1, others = 0;
     for (size_t i = 0; i < count; i++) {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Snapshot retention policy: selects the files to keep in a directory. Performs no I/O.
  *
- *  The policy never reads the wall clock. It counts files from the newest round backwards, and uses their cut times only to group them by hour or day. So a
- *  clock jump deletes nothing, and the result does not depend on how often the policy runs or on what earlier runs deleted. */
+ *  The policy never reads the wall clock. It counts files from the newest round backwards, and uses their cut times
+ *  only to group them by hour or day. So a clock jump deletes nothing, and the result does not depend on how often the
+ *  policy runs or on what earlier runs deleted. */
 #ifndef STORAGE_SNAPSHOT_RETENTION_H
 #define STORAGE_SNAPSHOT_RETENTION_H
 
@@ -13,7 +14,8 @@
 
 /** Reasons for keeping a snapshot file. A file with none is deleted. */
 enum retention_reason {
-    RETENTION_NEWEST = 1,  /* among the newest `keep`; counted per user, and jointly for the schedule and administrators */
+    /* among the newest `keep`; counted per user, and jointly for the schedule and administrators */
+    RETENTION_NEWEST = 1,
     RETENTION_HOURLY = 2,  /* the last file of its UTC hour, for the latest `hourly` hours that have one */
     RETENTION_DAILY = 4,   /* the last file of its UTC day, for the latest `daily` days that have one */
     RETENTION_LOSS = 8,    /* the last file before a memory loss listed in the newest file (losses.h) */
@@ -21,6 +23,7 @@ enum retention_reason {
 };
 
 /** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */
-void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count, uint8_t *reasons);
+void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count,
+                      uint8_t *reasons);
 
 #endif

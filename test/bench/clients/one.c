@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: one mcomp|redis KIND CALLS SECONDS
  *
- * Measures the cost of client calls. test/bench/languages describes each KIND, and compiles this program as a user would. CALLS is the number of calls
- * kept in flight on one connection; 1 uses blocking calls. Prints a JSON object: median latency in ns, calls per second, and client CPU time per call
- * in ns. Measures again for each line of standard input. */
+ * Measures the cost of client calls. test/bench/languages describes each KIND, and compiles this program as a user
+ * would. CALLS is the number of calls kept in flight on one connection; 1 uses blocking calls. Prints a JSON object:
+ * median latency in ns, calls per second, and client CPU time per call in ns. Measures again for each line of standard
+ * input. */
 #define _GNU_SOURCE
 #include <hiredis.h>
 #include <inttypes.h>
@@ -101,12 +102,13 @@ static int compare(const void *a, const void *b)
 
 static void print_results(void)
 {
-    uint64_t elapsed = now_ns(CLOCK_MONOTONIC) - start_at, used = now_ns(CLOCK_PROCESS_CPUTIME_ID) - cpu_start, count = number - warm;
+    uint64_t elapsed = now_ns(CLOCK_MONOTONIC) - start_at, used = now_ns(CLOCK_PROCESS_CPUTIME_ID) - cpu_start,
+             count = number - warm;
     if (count > SAMPLES_MAX)
         fail("too many calls: measure for a shorter time");
     qsort(latencies, count, sizeof *latencies, compare);
-    printf("{\"p50_ns\": %" PRIu32 ", \"per_second\": %.1f, \"processor_ns\": %.1f}\n", latencies[count / 2], (double)count / (double)elapsed * 1e9,
-           (double)used / (double)count);
+    printf("{\"p50_ns\": %" PRIu32 ", \"per_second\": %.1f, \"processor_ns\": %.1f}\n", latencies[count / 2],
+           (double)count / (double)elapsed * 1e9, (double)used / (double)count);
     if (fflush(stdout) != 0)
         fail("cannot write the results");
 }
@@ -207,18 +209,22 @@ static void submit(struct caller *caller)
     uint64_t address = 0;
     caller->start = now_ns(CLOCK_MONOTONIC);
     if (kind == READ) {
-        status = mcomp_queue_region_read(caller->queue, region, VALUE_BYTES * random_slot(), caller->found, VALUE_BYTES, T, on_complete, caller, &error);
+        status = mcomp_queue_region_read(caller->queue, region, VALUE_BYTES * random_slot(), caller->found, VALUE_BYTES,
+                                         T, on_complete, caller, &error);
     } else if (kind == WRITE) {
-        status = mcomp_queue_region_write(caller->queue, region, VALUE_BYTES * random_slot(), value, VALUE_BYTES, T, on_complete, caller, &error);
+        status = mcomp_queue_region_write(caller->queue, region, VALUE_BYTES * random_slot(), value, VALUE_BYTES, T,
+                                          on_complete, caller, &error);
     } else if (kind == ADD) {
         check(mcomp_region_address(region, 8 * random_slot(), 8, &address, &error), &error);
         status = mcomp_queue_fetch_add(caller->queue, address, 1, T, on_complete, caller, &error);
     } else if (kind == GET) {
         const struct mcomp_key *key = random_key();
-        status = mcomp_queue_dict_get(caller->queue, dict, key->data, key->bytes, &caller->entry, T, on_complete, caller, &error);
+        status = mcomp_queue_dict_get(caller->queue, dict, key->data, key->bytes, &caller->entry, T, on_complete,
+                                      caller, &error);
     } else if (kind == PUT) {
         const struct mcomp_key *key = random_key();
-        status = mcomp_queue_dict_put(caller->queue, dict, key->data, key->bytes, entry_value(), 0, MCOMP_PUT_ALWAYS, NULL, T, on_complete, caller, &error);
+        status = mcomp_queue_dict_put(caller->queue, dict, key->data, key->bytes, entry_value(), 0, MCOMP_PUT_ALWAYS,
+                                      NULL, T, on_complete, caller, &error);
     } else {
         mcomp_txn_reset(caller->txn);
         add_transfer(caller->txn);
@@ -292,7 +298,8 @@ static void queue_redis_call(void)
         status = redisAppendCommand(redis, "INCRBY number:%u 1", random_slot());
     } else if (kind == GET || kind == PUT) {
         const struct mcomp_key *key = random_key();
-        status = redisAppendCommandArgv(redis, kind == GET ? 2 : 3, (const char *[]){kind == GET ? "GET" : "SET", key->data, batch_value},
+        status = redisAppendCommandArgv(redis, kind == GET ? 2 : 3,
+                                        (const char *[]){kind == GET ? "GET" : "SET", key->data, batch_value},
                                         (const size_t[]){3, key->bytes, sizeof batch_value});
     } else {
         uint32_t from = random_slot();
@@ -354,7 +361,8 @@ int main(int argc, char **argv)
     memset(value, 'x', VALUE_BYTES);
     memset(batch_value, 'x', sizeof batch_value);
     for (uint32_t i = 0; i < ENTRIES; i++)
-        keys[i] = (struct mcomp_key){key_names[i], (size_t)snprintf(key_names[i], sizeof key_names[i], "key:%012" PRIu32, i)};
+        keys[i] =
+            (struct mcomp_key){key_names[i], (size_t)snprintf(key_names[i], sizeof key_names[i], "key:%012" PRIu32, i)};
     latencies = malloc(SAMPLES_MAX * sizeof *latencies);
     if (!latencies)
         fail("there is no memory");

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: one.py mcomp|redis KIND CALLS SECONDS
 
-Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight; 1 uses the synchronous client.
-Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns. Measures again for each line of standard input."""
+Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight; 1 uses
+the synchronous client.
+Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns. Measures again for
+each line of standard input."""
+
 import asyncio
 import itertools
 import json
@@ -26,7 +29,7 @@ def key() -> str:
 
 def batch_keys() -> list[str]:
     start = random.randrange(len(BATCH_KEYS) - BATCH + 1)
-    return BATCH_KEYS[start:start + BATCH]
+    return BATCH_KEYS[start : start + BATCH]
 
 
 def random_slot() -> int:
@@ -42,10 +45,16 @@ def mcomp_calls(grid: Any, texts: Any, values: Any, numbers: Any) -> dict[str, C
         one, other = two_slots()
         return numbers.transaction().add(8 * one, -1).add(8 * other, 1).commit()
 
-    return {"get": lambda: texts.get(key()), "put": lambda: texts.put(key(), ENTRY),
-            "get_many": lambda: texts.get_many(batch_keys()), "put_many": lambda: texts.put_many(dict.fromkeys(batch_keys(), ENTRY)),
-            "read": lambda: values.read(64 * random_slot(), 64), "write": lambda: values.write(64 * random_slot(), VALUE),
-            "add": lambda: numbers.fetch_add(8 * random_slot(), 1), "transaction": move}
+    return {
+        "get": lambda: texts.get(key()),
+        "put": lambda: texts.put(key(), ENTRY),
+        "get_many": lambda: texts.get_many(batch_keys()),
+        "put_many": lambda: texts.put_many(dict.fromkeys(batch_keys(), ENTRY)),
+        "read": lambda: values.read(64 * random_slot(), 64),
+        "write": lambda: values.write(64 * random_slot(), VALUE),
+        "add": lambda: numbers.fetch_add(8 * random_slot(), 1),
+        "transaction": move,
+    }
 
 
 def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
@@ -53,10 +62,16 @@ def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
         one, other = two_slots()
         return server.pipeline().incrby(f"number:{one}", -1).incrby(f"number:{other}", 1).execute()
 
-    return {"get": lambda: server.get(key()), "put": lambda: server.set(key(), ENTRY),
-            "get_many": lambda: server.mget(batch_keys()), "put_many": lambda: server.mset(dict.fromkeys(batch_keys(), ENTRY)),
-            "read": lambda: server.get(f"value:{random_slot()}"), "write": lambda: server.set(f"value:{random_slot()}", VALUE),
-            "add": lambda: server.incrby(f"number:{random_slot()}", 1), "transaction": move}
+    return {
+        "get": lambda: server.get(key()),
+        "put": lambda: server.set(key(), ENTRY),
+        "get_many": lambda: server.mget(batch_keys()),
+        "put_many": lambda: server.mset(dict.fromkeys(batch_keys(), ENTRY)),
+        "read": lambda: server.get(f"value:{random_slot()}"),
+        "write": lambda: server.set(f"value:{random_slot()}", VALUE),
+        "add": lambda: server.incrby(f"number:{random_slot()}", 1),
+        "transaction": move,
+    }
 
 
 class Stopwatch:
@@ -78,8 +93,16 @@ class Stopwatch:
 
     def report(self) -> None:
         took, count = time.perf_counter_ns() - self.start, len(self.took)
-        print(json.dumps({"p50_ns": statistics.median(self.took), "per_second": count / took * 1e9,
-                          "processor_ns": (time.process_time_ns() - self.cpu_start) / count}), flush=True)
+        print(
+            json.dumps(
+                {
+                    "p50_ns": statistics.median(self.took),
+                    "per_second": count / took * 1e9,
+                    "processor_ns": (time.process_time_ns() - self.cpu_start) / count,
+                }
+            ),
+            flush=True,
+        )
 
 
 def check(result: Any) -> None:
@@ -95,16 +118,22 @@ def rounds(seconds: float, warm: int, calls: int) -> Iterator[Stopwatch]:
 
 
 def redis_address() -> dict[str, Any]:
-    return {"unix_socket_path": os.environ["REDIS_SOCKET"]} if "REDIS_SOCKET" in os.environ else {"port": int(os.environ["REDIS_PORT"])}
+    return (
+        {"unix_socket_path": os.environ["REDIS_SOCKET"]}
+        if "REDIS_SOCKET" in os.environ
+        else {"port": int(os.environ["REDIS_PORT"])}
+    )
 
 
 def measure_one(store: str, kind: str, seconds: float) -> None:
     if store == "mcomp":
         import mcomp
+
         grid = mcomp.Grid(os.environ["MCOMP_CONFIG"])
         call = mcomp_calls(grid, grid.dict("texts"), grid.region("values"), grid.region("numbers"))[kind]
     else:
         import redis
+
         call = redis_calls(redis.Redis(**redis_address()))[kind]
     for watch in rounds(seconds, WARM_BATCHES if kind.endswith("_many") else WARM, 1):
         more = True
@@ -117,10 +146,14 @@ def measure_one(store: str, kind: str, seconds: float) -> None:
 async def measure_many(store: str, kind: str, calls: int, seconds: float) -> None:
     if store == "mcomp":
         from mcomp import aio
+
         grid = aio.Grid(os.environ["MCOMP_CONFIG"])
-        call: Callable[[], Awaitable[Any]] = mcomp_calls(grid, grid.dict("texts"), await grid.region("values"), await grid.region("numbers"))[kind]
+        call: Callable[[], Awaitable[Any]] = mcomp_calls(
+            grid, grid.dict("texts"), await grid.region("values"), await grid.region("numbers")
+        )[kind]
     else:
         from redis import asyncio as redis
+
         call = redis_calls(redis.Redis(**redis_address()))[kind]
 
     async def repeat(watch: Stopwatch) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Draws the README's chart: a bar for each workload, whose length is mcomp's rate as a multiple of the peer's."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -28,17 +29,27 @@ def draw_text(x: float, y: float, text: str, attributes: str = "") -> str:
 
 def draw_bar(bar: Bar, top: int, pixels_per_unit: float) -> list[str]:
     length, baseline = bar.ratio * pixels_per_unit, top + BAR_HEIGHT - 4
-    return [draw_text(MARGIN + 12, baseline, bar.label),
-            f'<rect x="{BAR_LEFT}" y="{top}" width="{length:.0f}" height="{BAR_HEIGHT}" fill="{BLUE}"/>',
-            f'<rect x="{BAR_LEFT + pixels_per_unit - 1:.0f}" y="{top - 4}" width="2" height="{BAR_HEIGHT + 8}"/>',
-            draw_text(BAR_LEFT + max(length, pixels_per_unit) + 8, baseline, f"{bar.ratio:.1f} ×", 'font-weight="bold"'),
-            draw_text(RATES_LEFT, baseline, f"{bar.rate / 1e3:,.0f} k/s; {bar.peer} {bar.peer_rate / 1e3:,.0f} k/s", f'fill="{GREY}"')]
+    return [
+        draw_text(MARGIN + 12, baseline, bar.label),
+        f'<rect x="{BAR_LEFT}" y="{top}" width="{length:.0f}" height="{BAR_HEIGHT}" fill="{BLUE}"/>',
+        f'<rect x="{BAR_LEFT + pixels_per_unit - 1:.0f}" y="{top - 4}" width="2" height="{BAR_HEIGHT + 8}"/>',
+        draw_text(BAR_LEFT + max(length, pixels_per_unit) + 8, baseline, f"{bar.ratio:.1f} ×", 'font-weight="bold"'),
+        draw_text(
+            RATES_LEFT,
+            baseline,
+            f"{bar.rate / 1e3:,.0f} k/s; {bar.peer} {bar.peer_rate / 1e3:,.0f} k/s",
+            f'fill="{GREY}"',
+        ),
+    ]
 
 
 def draw_chart(title: str, subtitle: str, groups: dict[str, list[Bar]]) -> str:
     """Returns an SVG document. It has its own background, so that dark pages can show it."""
     pixels_per_unit = BAR_MAX / max(1, *(bar.ratio for bars in groups.values() for bar in bars))
-    shapes = [draw_text(MARGIN, 30, title, 'font-size="17" font-weight="bold"'), draw_text(MARGIN, 50, subtitle, f'fill="{GREY}"')]
+    shapes = [
+        draw_text(MARGIN, 30, title, 'font-size="17" font-weight="bold"'),
+        draw_text(MARGIN, 50, subtitle, f'fill="{GREY}"'),
+    ]
     top = TITLE_HEIGHT
     for heading, bars in groups.items():
         shapes.append(draw_text(MARGIN, top + BAR_HEIGHT, heading, 'font-weight="bold"'))
@@ -46,6 +57,13 @@ def draw_chart(title: str, subtitle: str, groups: dict[str, list[Bar]]) -> str:
         for bar in bars:
             shapes += draw_bar(bar, top, pixels_per_unit)
             top += ROW_HEIGHT
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {top + 10}" width="{WIDTH}" role="img" font-family="sans-serif" '
-                      f'font-size="14" fill="{INK}">',
-                      f"<title>{escape(title)}</title>", '<rect width="100%" height="100%" rx="6" fill="#ffffff"/>', *shapes, "</svg>\n"])
+    return "\n".join(
+        [
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {top + 10}" width="{WIDTH}" role="img" font-family="sans-serif" '
+            f'font-size="14" fill="{INK}">',
+            f"<title>{escape(title)}</title>",
+            '<rect width="100%" height="100%" rx="6" fill="#ffffff"/>',
+            *shapes,
+            "</svg>\n",
+        ]
+    )

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: load DRIVER PORT WORK CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
  *
- * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached. WORK is a name from `works`.
+ * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached.
+ * WORK is a name from `works`.
  *
- * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the server does, and latency counts from the
- * time at which a call was due.
+ * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the
+ * server does, and latency counts from the time at which a call was due.
  *
- * Prints "ready" after the warm-up, and waits for a byte or the end of its standard input. Then it measures, and prints a JSON object with the rate, the
- * latencies (0 with RATE 0), and the CPU time of this program and of the servers. */
+ * Prints "ready" after the warm-up, and waits for a byte or the end of its standard input. Then it measures, and prints
+ * a JSON object with the rate, the latencies (0 with RATE 0), and the CPU time of this program and of the servers. */
 #include "load.h"
 
 #include <errno.h>
@@ -30,7 +31,7 @@
 #define SHORT_VALUE_BYTES 100u
 #define WARM_UP_NS UINT64_C(100000000)
 #define SECOND_NS UINT64_C(1000000000)
-#define STALL_S 60         /* without a response, after which the program gives up */
+#define STALL_S 60 /* without a response, after which the program gives up */
 #define FIXED_ARGUMENTS 8
 
 struct work {
@@ -42,9 +43,14 @@ struct work {
 
 /* The cache and the counters have skewed keys, and the dictionary uniform ones. */
 static const struct work works[] = {
-    {"fill", WORKLOAD_CACHE, 0, true},           {"cache", WORKLOAD_CACHE, 9, false},         {"puts", WORKLOAD_CACHE, 0, false},
-    {"dict-fill", WORKLOAD_DICTIONARY, 0, true}, {"dict-get", WORKLOAD_DICTIONARY, 10, false}, {"dict-put", WORKLOAD_DICTIONARY, 0, false},
-    {"counters", WORKLOAD_COUNTERS, 0, false},   {"jobs", WORKLOAD_JOBS, 0, false},
+    {"fill", WORKLOAD_CACHE, 0, true},
+    {"cache", WORKLOAD_CACHE, 9, false},
+    {"puts", WORKLOAD_CACHE, 0, false},
+    {"dict-fill", WORKLOAD_DICTIONARY, 0, true},
+    {"dict-get", WORKLOAD_DICTIONARY, 10, false},
+    {"dict-put", WORKLOAD_DICTIONARY, 0, false},
+    {"counters", WORKLOAD_COUNTERS, 0, false},
+    {"jobs", WORKLOAD_JOBS, 0, false},
 };
 
 char load_value[VALUE_BYTES_MAX];
@@ -56,12 +62,12 @@ static struct {
     struct pollfd polls[CONNECTIONS_MAX];
     struct caller callers[CONNECTIONS_MAX * DEPTH_MAX];
     struct caller *idle;
-    unsigned busy;            /* callers with a call in progress */
-    uint64_t started;         /* calls, except the takes and finishes of jobs */
+    unsigned busy;    /* callers with a call in progress */
+    uint64_t started; /* calls, except the takes and finishes of jobs */
     uint64_t end_ns;
-    uint64_t polled_ns;       /* when the last poll returned */
-    uint64_t completed;       /* calls in this run */
-    double interval_ns;       /* between two calls; 0 if each caller starts its next call at once */
+    uint64_t polled_ns; /* when the last poll returned */
+    uint64_t completed; /* calls in this run */
+    double interval_ns; /* between two calls; 0 if each caller starts its next call at once */
     uint16_t samples[SAMPLES];
     struct histogram latency;
 } load;
@@ -149,7 +155,8 @@ static void add_idle(struct caller *caller)
 
 void load_complete(struct caller *caller, size_t received_bytes)
 {
-    uint64_t now_ns = load.polled_ns; /* Only runs at a fixed rate report latencies, so the others save the cost of the clock. */
+    /* Only runs at a fixed rate report latencies, so the others save the cost of the clock. */
+    uint64_t now_ns = load.polled_ns;
     if ((caller->kind == CALL_GET || caller->kind == CALL_TAKE_JOB) && received_bytes != caller->value_bytes)
         load_fail("got a value of %zu bytes instead of %zu", received_bytes, caller->value_bytes);
     if (load.interval_ns > 0) {
@@ -157,7 +164,8 @@ void load_complete(struct caller *caller, size_t received_bytes)
         histogram_record(&load.latency, now_ns - caller->start_ns);
     }
     load.completed++;
-    if (caller->kind == CALL_PUT_JOB || caller->kind == CALL_TAKE_JOB) { /* Each take follows a put, so the queue is never empty. */
+    /* Each take follows a put, so the queue is never empty. */
+    if (caller->kind == CALL_PUT_JOB || caller->kind == CALL_TAKE_JOB) {
         caller->kind = caller->kind == CALL_PUT_JOB ? CALL_TAKE_JOB : CALL_FINISH_JOB;
         caller->start_ns = now_ns;
         load.driver->submit(caller);
@@ -210,7 +218,8 @@ static void run_at_fixed_rate(uint64_t start_ns)
     uint64_t count = 0, due_ns = start_ns;
     while (due_ns < load.end_ns) {
         uint64_t now_ns = clock_mono_ns();
-        for (; load.idle && due_ns <= now_ns && due_ns < load.end_ns; due_ns = start_ns + (uint64_t)((double)++count * load.interval_ns))
+        for (; load.idle && due_ns <= now_ns && due_ns < load.end_ns;
+             due_ns = start_ns + (uint64_t)((double)++count * load.interval_ns))
             start_call(take_idle(), due_ns);
         if (load.idle)
             (void)exchange(due_ns > now_ns ? due_ns - now_ns : 0);
@@ -263,9 +272,12 @@ static void measure(uint64_t duration_ns, double rate, char *const *server_pids)
     uint64_t server_ns = sum_cpu_ns(server_pids), client_ns = get_cpu_ns(0), start_ns = clock_mono_ns();
     run(duration_ns, rate);
     double took_ns = (double)(clock_mono_ns() - start_ns), calls = (double)load.completed;
-    printf("{\"calls_per_second\": %.1f, \"server_ns_per_call\": %.1f, \"client_ns_per_call\": %.1f, \"p99_ns\": %" PRIu64 ", \"p999_ns\": %" PRIu64 "}\n",
-           calls / took_ns * (double)SECOND_NS, (double)(sum_cpu_ns(server_pids) - server_ns) / calls, (double)(get_cpu_ns(0) - client_ns) / calls,
-           histogram_percentile(&load.latency, 99), histogram_percentile(&load.latency, 99.9));
+    printf(
+        "{\"calls_per_second\": %.1f, \"server_ns_per_call\": %.1f, \"client_ns_per_call\": %.1f, \"p99_ns\": %" PRIu64
+        ", \"p999_ns\": %" PRIu64 "}\n",
+        calls / took_ns * (double)SECOND_NS, (double)(sum_cpu_ns(server_pids) - server_ns) / calls,
+        (double)(get_cpu_ns(0) - client_ns) / calls, histogram_percentile(&load.latency, 99),
+        histogram_percentile(&load.latency, 99.9));
 }
 
 /** Sets the driver, the work and the number of callers. Returns false if an argument is invalid. */
@@ -274,7 +286,10 @@ static bool parse_arguments(char *const *argv)
     static const struct {
         const char *name;
         const struct driver *driver;
-    } drivers[] = {{"mcomp", &mcomp_driver}, {"redis", &redis_driver}, {"redis-wait", &redis_wait_driver}, {"memcached", &memcached_driver}};
+    } drivers[] = {{"mcomp", &mcomp_driver},
+                   {"redis", &redis_driver},
+                   {"redis-wait", &redis_wait_driver},
+                   {"memcached", &memcached_driver}};
     for (size_t i = 0; i < sizeof drivers / sizeof *drivers; i++) {
         if (strcmp(argv[1], drivers[i].name) == 0)
             load.driver = drivers[i].driver;
@@ -286,7 +301,8 @@ static bool parse_arguments(char *const *argv)
     unsigned long connections = strtoul(argv[4], NULL, 10), depth = strtoul(argv[5], NULL, 10);
     load.connections = (unsigned)connections;
     load.depth = (unsigned)depth;
-    return load.driver && load.work.name && connections >= 1 && connections <= CONNECTIONS_MAX && depth >= 1 && depth <= DEPTH_MAX;
+    return load.driver && load.work.name && connections >= 1 && connections <= CONNECTIONS_MAX && depth >= 1 &&
+           depth <= DEPTH_MAX;
 }
 
 int main(int argc, char **argv)

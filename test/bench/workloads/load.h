@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The interface between the load generator and its drivers, each of which sends calls to one kind of server. All errors end the program. */
+/** The interface between the load generator and its drivers, each of which sends calls to one kind of server. All
+ *  errors end the program. */
 #ifndef BENCH_LOAD_H
 #define BENCH_LOAD_H
 
@@ -17,7 +18,7 @@ enum call_kind { CALL_GET, CALL_PUT, CALL_ADD, CALL_PUT_JOB, CALL_TAKE_JOB, CALL
 
 /** A simulated user, who has at most one call in progress. */
 struct caller {
-    unsigned number;     /* below connections × depth */
+    unsigned number; /* below connections × depth */
     unsigned connection;
     enum call_kind kind;
     char key[KEY_BYTES];
@@ -27,7 +28,8 @@ struct caller {
 };
 
 struct driver {
-    /** Connects, and stores a descriptor for each connection in `fds`. `port` is ignored by mcomp's driver, which reads $MCOMP_CONFIG. */
+    /** Connects, and stores a descriptor for each connection in `fds`. `port` is ignored by mcomp's driver, which reads
+     *  $MCOMP_CONFIG. */
     void (*open)(enum workload workload, unsigned port, unsigned connections, int *fds);
     /** Queues the caller's call. */
     void (*submit)(struct caller *caller);
@@ -46,7 +48,8 @@ extern const struct driver memcached_driver;
 /** The bytes of all values. */
 extern char load_value[VALUE_BYTES_MAX];
 
-/** Reports a successful call. `received_bytes` is the length of the value that a get or take returned. May submit further calls. */
+/** Reports a successful call. `received_bytes` is the length of the value that a get or take returned. May submit
+ *  further calls. */
 void load_complete(struct caller *caller, size_t received_bytes);
 
 _Noreturn void load_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));

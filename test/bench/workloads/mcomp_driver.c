@@ -10,8 +10,9 @@ static struct mcomp_dict *dict;
 static struct mcomp_jobs *jobs;
 static struct mcomp_queue *queues[CONNECTIONS_MAX];
 static bool has_output[CONNECTIONS_MAX];
-static struct mcomp_job results[CONNECTIONS_MAX * DEPTH_MAX]; /* by caller: its job, or just the value of its get or add */
-static struct caller *aborted;                                /* callers to resubmit after a refresh */
+/* by caller: its job, or just the value of its get or add */
+static struct mcomp_job results[CONNECTIONS_MAX * DEPTH_MAX];
+static struct caller *aborted; /* callers to resubmit after a refresh */
 static struct mcomp_error error;
 
 static void check(enum mcomp_status status, const struct mcomp_error *cause)
@@ -22,8 +23,10 @@ static void check(enum mcomp_status status, const struct mcomp_error *cause)
 
 static void open_queues(enum workload workload, unsigned port, unsigned connections, int *fds)
 {
-    static const char *const dict_names[] = {[WORKLOAD_CACHE] = "cache", [WORKLOAD_DICTIONARY] = "values", [WORKLOAD_COUNTERS] = "counters"};
-    const struct mcomp_dict_options options = {.cache = workload == WORKLOAD_CACHE, .must_exist = workload == WORKLOAD_CACHE};
+    static const char *const dict_names[] = {
+        [WORKLOAD_CACHE] = "cache", [WORKLOAD_DICTIONARY] = "values", [WORKLOAD_COUNTERS] = "counters"};
+    const struct mcomp_dict_options options = {.cache = workload == WORKLOAD_CACHE,
+                                               .must_exist = workload == WORKLOAD_CACHE};
     (void)port;
     check(mcomp_open(&grid, NULL, NULL, &error), &error);
     if (workload == WORKLOAD_JOBS)
@@ -59,14 +62,17 @@ static enum mcomp_status submit_call(struct caller *caller)
     struct mcomp_job *result = &results[caller->number];
     switch (caller->kind) {
     case CALL_GET:
-        return mcomp_queue_dict_get(queue, dict, caller->key, KEY_BYTES, &result->value, TIMEOUT_MS, handle_completion, caller, &error);
+        return mcomp_queue_dict_get(queue, dict, caller->key, KEY_BYTES, &result->value, TIMEOUT_MS, handle_completion,
+                                    caller, &error);
     case CALL_PUT:
-        return mcomp_queue_dict_put(queue, dict, caller->key, KEY_BYTES, get_value(caller), 0, MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, handle_completion, caller,
-                                    &error);
+        return mcomp_queue_dict_put(queue, dict, caller->key, KEY_BYTES, get_value(caller), 0, MCOMP_PUT_ALWAYS, NULL,
+                                    TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_ADD:
-        return mcomp_queue_dict_add(queue, dict, caller->key, KEY_BYTES, mcomp_integer(1), 0, &result->value, TIMEOUT_MS, handle_completion, caller, &error);
+        return mcomp_queue_dict_add(queue, dict, caller->key, KEY_BYTES, mcomp_integer(1), 0, &result->value,
+                                    TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_PUT_JOB:
-        return mcomp_queue_jobs_put(queue, jobs, get_value(caller), 0, NULL, TIMEOUT_MS, handle_completion, caller, &error);
+        return mcomp_queue_jobs_put(queue, jobs, get_value(caller), 0, NULL, TIMEOUT_MS, handle_completion, caller,
+                                    &error);
     case CALL_TAKE_JOB:
         return mcomp_queue_jobs_take(queue, jobs, TIMEOUT_MS, 0, result, TIMEOUT_MS, handle_completion, caller, &error);
     case CALL_FINISH_JOB:
@@ -93,7 +99,8 @@ static void receive(unsigned connection)
 {
     mcomp_queue_run(queues[connection], 0);
     if (aborted) /* the structure has grown or moved */
-        check(jobs ? mcomp_jobs_refresh(jobs, TIMEOUT_MS, &error) : mcomp_dict_refresh(dict, TIMEOUT_MS, &error), &error);
+        check(jobs ? mcomp_jobs_refresh(jobs, TIMEOUT_MS, &error) : mcomp_dict_refresh(dict, TIMEOUT_MS, &error),
+              &error);
     for (; aborted; aborted = aborted->next)
         submit(aborted);
 }

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The servers that the workloads run against, each in a plain setup and, except memcached, in a production setup with a second copy, a journal and TLS."""
+"""The servers that the workloads run against, each in a plain setup and, except memcached, in a production setup with a
+second copy, a journal and TLS."""
+
 from __future__ import annotations
 
 import contextlib
@@ -32,15 +34,35 @@ class Server:
     port: int
     pids: list[int]
     environment: dict[str, str]
-    events: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)  # each returns when its background work has ended
+    # each returns when its background work has ended
+    events: dict[str, Callable[[], object]] = dataclasses.field(default_factory=dict)
     # By event: a context that is entered after the warm-up, and left after the measurement.
-    preparations: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = dataclasses.field(default_factory=dict)
+    preparations: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = dataclasses.field(
+        default_factory=dict
+    )
 
-    def measure(self, workload: str, connections: int, depth: int, seconds: float, rate: float = 0, event: str = "") -> Result:
+    def measure(
+        self, workload: str, connections: int, depth: int, seconds: float, rate: float = 0, event: str = ""
+    ) -> Result:
         """Runs load.c, and starts the event when the measurement starts."""
-        command = [tool("workloads/load"), self.driver, self.port, workload, connections, depth, seconds, rate, *self.pids]
+        command = [
+            tool("workloads/load"),
+            self.driver,
+            self.port,
+            workload,
+            connections,
+            depth,
+            seconds,
+            rate,
+            *self.pids,
+        ]
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
-        with subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**inherited, **self.environment}) as load:
+        with subprocess.Popen(
+            list(map(str, command)),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env={**inherited, **self.environment},
+        ) as load:
             assert load.stdin
             assert load.stdout
             event = event if load.stdout.readline() else ""  # there is no line if the warm-up has failed
@@ -62,7 +84,10 @@ class LazyJournalGrid(Grid):
         super().__init__(**options)
 
     def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
-        return super().config_text(name, segment_size, **options) + f'journal = "1s"\non_loss = "ask"\njournal_directory = "{self.journal_directory}"\n'
+        return (
+            super().config_text(name, segment_size, **options)
+            + f'journal = "1s"\non_loss = "ask"\njournal_directory = "{self.journal_directory}"\n'
+        )
 
 
 class ProductionGrid(ReplicatedGrid):
@@ -71,7 +96,10 @@ class ProductionGrid(ReplicatedGrid):
         self.journal_directory = disk
 
     def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
-        return super().config_text(name, segment_size, **options) + f'journal = "always"\njournal_directory = "{self.journal_directory}"\n'
+        return (
+            super().config_text(name, segment_size, **options)
+            + f'journal = "always"\njournal_directory = "{self.journal_directory}"\n'
+        )
 
 
 def get_region(grid: Grid, name: str) -> dict[str, int]:
@@ -79,7 +107,8 @@ def get_region(grid: Grid, name: str) -> dict[str, int]:
 
 
 class CheckpointTrigger:
-    """Checkpoints cannot be requested, so this fills the journal of the cache's node until the next few puts start one."""
+    """Checkpoints cannot be requested, so this fills the journal of the cache's node until the next few puts start
+    one."""
 
     def __init__(self, grid: Grid) -> None:
         node = get_region(grid, "dict/cache")["nodes"][0]
@@ -91,22 +120,27 @@ class CheckpointTrigger:
         return self.connection.call("status")["node_status"]["journal_used"]
 
     def wait_for_checkpoint(self) -> None:
-        wait_until(lambda: self.get_journal_bytes() < CHECKPOINT_BYTES - FILLER_BYTES * 4, READY_S, "the end of a checkpoint")
+        wait_until(
+            lambda: self.get_journal_bytes() < CHECKPOINT_BYTES - FILLER_BYTES * 4, READY_S, "the end of a checkpoint"
+        )
 
     @contextlib.contextmanager
     def fill_journal(self) -> Iterator[None]:
         if self.get_journal_bytes() >= CHECKPOINT_BYTES:
             self.wait_for_checkpoint()
         while (missing := (CHECKPOINT_BYTES - self.get_journal_bytes()) // FILLER_BYTES - 2) > 0:
-            writes = [self.connection.send("write", address=self.address, data=bytes(FILLER_BYTES)) for _ in range(min(missing, 16))]
+            writes = [
+                self.connection.send("write", address=self.address, data=bytes(FILLER_BYTES))
+                for _ in range(min(missing, 16))
+            ]
             if any(self.connection.receive()["status"] != "OK" for _ in writes):
                 raise RuntimeError("a write that should fill the journal has failed")
         yield
 
 
 class MigrationTrigger:
-    """Makes the cache longer while the memory behind it is taken, so that it must move. Only one command runs during the measurement, because each
-    takes a CPU for tens of milliseconds."""
+    """Makes the cache longer while the memory behind it is taken, so that it must move. Only one command runs during
+    the measurement, because each takes a CPU for tens of milliseconds."""
 
     def __init__(self, grid: Grid) -> None:
         self.grid, self.length = grid, 0
@@ -115,12 +149,14 @@ class MigrationTrigger:
     def block_growth(self) -> Iterator[None]:
         before = get_region(self.grid, "dict/cache")
         self.length = before["length"]
-        self.grid.mcomp("region", "create", "obstacle", 4096, "--at", before["address"] + self.length, check=False)  # it fails if another region is there
+        # it fails if another region is there
+        self.grid.mcomp("region", "create", "obstacle", 4096, "--at", before["address"] + self.length, check=False)
         yield
         self.grid.mcomp("region", "drop", "obstacle", check=False)
         if get_region(self.grid, "dict/cache")["address"] == before["address"]:
             raise RuntimeError("the cache has grown without a migration")
-        self.grid.mcomp("region", "create", "vacated", 4096, "--at", before["address"])  # returns once the old memory is zeroed
+        # returns once the old memory is zeroed
+        self.grid.mcomp("region", "create", "vacated", 4096, "--at", before["address"])
         self.grid.mcomp("region", "drop", "vacated")
 
     def grow(self) -> None:
@@ -129,21 +165,40 @@ class MigrationTrigger:
 
 @contextlib.contextmanager
 def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterator[Server]:
-    """Starts three nodes. With `disk`, this is the production setup, or with `is_lazy` just a journal that is synced once a second.
+    """Starts three nodes. With `disk`, this is the production setup, or with `is_lazy` just a journal that is synced
+    once a second.
     Each structure is on one node, as the peers have one server."""
-    options = {"nodes": 3, "segment_size": SEGMENT_SIZE, "server": f"io_threads = {threads}", "snapd": True, "migration": "compatible"}
+    options = {
+        "nodes": 3,
+        "segment_size": SEGMENT_SIZE,
+        "server": f"io_threads = {threads}",
+        "snapd": True,
+        "migration": "compatible",
+    }
     with contextlib.ExitStack() as stack:
         kind = LazyJournalGrid if is_lazy else ProductionGrid
-        grid = stack.enter_context(kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options))
+        grid = stack.enter_context(
+            kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options)
+        )
         grid.mcomp("dict", "create", "cache", CACHE_SIZE, "--cache")
         migration = MigrationTrigger(grid)
-        server = Server("mcomp", threads, "mcomp", 0, [daemon.process.pid for daemon in grid.past],
-                        {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
-                        {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": migration.grow}, {"migration": migration.block_growth})
+        server = Server(
+            "mcomp",
+            threads,
+            "mcomp",
+            0,
+            [daemon.process.pid for daemon in grid.past],
+            {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", **grid.become},
+            {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": migration.grow},
+            {"migration": migration.block_growth},
+        )
         if disk and not is_lazy:
             trigger = CheckpointTrigger(grid)
             stack.callback(trigger.connection.close)
-            server.preparations["checkpoint"], server.events["checkpoint"] = trigger.fill_journal, trigger.wait_for_checkpoint
+            server.preparations["checkpoint"], server.events["checkpoint"] = (
+                trigger.fill_journal,
+                trigger.wait_for_checkpoint,
+            )
         yield server
 
 
@@ -161,33 +216,79 @@ def run_in_background(redis: Redis, command: str) -> None:
 def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
     """Starts Redis or Valkey. With `disk`, it has a replica, both sync each write, and clients wait for the replica."""
     with contextlib.ExitStack() as stack:
+
         def make_directory() -> str:
             return stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-", dir=disk))
 
         certificate = Authority(make_directory(), "bench").node(0) if disk else None
 
         def start(*options: str) -> Redis:
-            durable = ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
-                       "--tls-replication", "yes"] if disk else []
-            return stack.enter_context(Redis("--dir", make_directory(), *get_thread_options(threads), *durable, *options, program=program,
-                                             certificate=certificate))
+            durable = (
+                [
+                    "--appendonly",
+                    "yes",
+                    "--appendfsync",
+                    "always",
+                    "--auto-aof-rewrite-percentage",
+                    "0",
+                    "--repl-diskless-sync-delay",
+                    "0",
+                    "--tls-replication",
+                    "yes",
+                ]
+                if disk
+                else []
+            )
+            return stack.enter_context(
+                Redis(
+                    "--dir",
+                    make_directory(),
+                    *get_thread_options(threads),
+                    *durable,
+                    *options,
+                    program=program,
+                    certificate=certificate,
+                )
+            )
 
         primary = start()
-        server = Server(name, threads, "redis", primary.port.number, [primary.process.pid], certificate.environment() if certificate else {},
-                        {"snapshot": lambda: run_in_background(primary, "BGSAVE"), "checkpoint": lambda: run_in_background(primary, "BGREWRITEAOF")})
+        server = Server(
+            name,
+            threads,
+            "redis",
+            primary.port.number,
+            [primary.process.pid],
+            certificate.environment() if certificate else {},
+            {
+                "snapshot": lambda: run_in_background(primary, "BGSAVE"),
+                "checkpoint": lambda: run_in_background(primary, "BGREWRITEAOF"),
+            },
+        )
         if disk:
             replica = start("--replicaof", "127.0.0.1", str(primary.port.number))
             wait_until(lambda: "master_link_status:up" in replica.say("INFO", "replication"), READY_S, "the replica")
             server.pids.append(replica.process.pid)
-            server.driver = "redis-wait"  # WAITAOF would also wait for the replica's disk, but can take a second for that
+            # WAITAOF would also wait for the replica's disk, but can take a second for that
+            server.driver = "redis-wait"
         yield server
 
 
 @contextlib.contextmanager
 def start_lazy_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
     """Starts Redis or Valkey with a journal that is synced once a second."""
-    options = [*get_thread_options(threads), "--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"]
-    with tempfile.TemporaryDirectory(dir=disk) as directory, Redis("--dir", directory, *options, program=program) as redis:
+    options = [
+        *get_thread_options(threads),
+        "--appendonly",
+        "yes",
+        "--appendfsync",
+        "everysec",
+        "--auto-aof-rewrite-percentage",
+        "0",
+    ]
+    with (
+        tempfile.TemporaryDirectory(dir=disk) as directory,
+        Redis("--dir", directory, *options, program=program) as redis,
+    ):
         yield Server(name, threads, "redis", redis.port.number, [redis.process.pid], {})
 
 
@@ -200,7 +301,21 @@ def is_listening(port: int) -> bool:
 def start_memcached(program: str, threads: int) -> Iterator[Server]:
     """Starts memcached. Without a higher -R, it would interrupt each pipeline after 20 requests."""
     with contextlib.closing(Port()) as port:
-        command = [program, "-l", "127.0.0.1", "-p", str(port.number), "-t", str(threads), "-m", "256", "-R", "1000", "-u", "nobody"]
+        command = [
+            program,
+            "-l",
+            "127.0.0.1",
+            "-p",
+            str(port.number),
+            "-t",
+            str(threads),
+            "-m",
+            "256",
+            "-R",
+            "1000",
+            "-u",
+            "nobody",
+        ]
         with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
             try:
                 wait_until(lambda: is_listening(port.number), READY_S, "memcached")

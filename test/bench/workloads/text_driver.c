@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sends the load to Redis, Valkey or memcached on 127.0.0.1. With $MCOMP_CERT and $MCOMP_KEY, it uses TLS. It is not a client library: it does the least that
- *  the protocols need, so that it does not limit the servers. A job is LPUSH, LMOVE to a list of taken jobs, and LREM. */
+/** Sends the load to Redis, Valkey or memcached on 127.0.0.1. With $MCOMP_CERT and $MCOMP_KEY, it uses TLS. It is not a
+ *  client library: it does the least that the protocols need, so that it does not limit the servers. A job is LPUSH,
+ *  LMOVE to a list of taken jobs, and LREM. */
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -13,7 +14,8 @@
 
 #include "load.h"
 
-#define BUFFER_BYTES ((size_t)DEPTH_MAX * (VALUE_BYTES_MAX + 256)) /* holds the requests or replies of all callers of a connection */
+/* holds the requests or replies of all callers of a connection */
+#define BUFFER_BYTES ((size_t)DEPTH_MAX * (VALUE_BYTES_MAX + 256))
 #define SENT_MAX (2 * DEPTH_MAX)
 
 struct connection {
@@ -23,10 +25,10 @@ struct connection {
     size_t output_bytes, input_bytes;
     struct caller *sent[SENT_MAX]; /* a ring of the callers that await replies; NULL stands for WAIT */
     unsigned first_sent, sent_count;
-    struct caller *unconfirmed;    /* callers whose writes have a reply, but complete only with that of WAIT */
-    bool has_new_writes;           /* `output` has writes that no WAIT follows yet */
-    bool is_waiting;               /* WAIT is unanswered */
-    size_t sendable_bytes;         /* while it is: the bytes of `output` up to its end */
+    struct caller *unconfirmed; /* callers whose writes have a reply, but complete only with that of WAIT */
+    bool has_new_writes;        /* `output` has writes that no WAIT follows yet */
+    bool is_waiting;            /* WAIT is unanswered */
+    size_t sendable_bytes;      /* while it is: the bytes of `output` up to its end */
 };
 
 static struct connection connections[CONNECTIONS_MAX];
@@ -34,7 +36,8 @@ static unsigned connection_count;
 static SSL_CTX *tls_context;
 static bool is_memcached;
 static bool has_replica; /* WAIT follows each batch that has writes */
-static char taken_job[CONNECTIONS_MAX * DEPTH_MAX][KEY_BYTES]; /* by caller: the start of its job, which makes the job unique */
+/* by caller: the start of its job, which makes the job unique */
+static char taken_job[CONNECTIONS_MAX * DEPTH_MAX][KEY_BYTES];
 
 /* ---- connections ---- */
 
@@ -55,14 +58,16 @@ static void start_tls(struct connection *connection, const char *certificate, co
 
 static void open_connections(enum workload workload, unsigned port, unsigned count, int *fds)
 {
-    const struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    const struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     const char *certificate = getenv("MCOMP_CERT"), *key = getenv("MCOMP_KEY");
     const int on = 1;
     if (is_memcached && workload != WORKLOAD_CACHE && workload != WORKLOAD_DICTIONARY)
         load_fail("memcached runs only gets and puts");
     for (connection_count = 0; connection_count < count; connection_count++) {
         struct connection *connection = &connections[connection_count];
-        *connection = (struct connection){.fd = socket(AF_INET, SOCK_STREAM, 0), .output = malloc(BUFFER_BYTES), .input = malloc(BUFFER_BYTES)};
+        *connection = (struct connection){
+            .fd = socket(AF_INET, SOCK_STREAM, 0), .output = malloc(BUFFER_BYTES), .input = malloc(BUFFER_BYTES)};
         if (connection->fd < 0 || !connection->output || !connection->input ||
             connect(connection->fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
             setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0)
@@ -91,7 +96,8 @@ static size_t check_transfer(const struct connection *connection, ssize_t result
     if (result > 0)
         return (size_t)result;
     int cause = connection->tls ? SSL_get_error(connection->tls, (int)result) : 0;
-    if (connection->tls ? cause != SSL_ERROR_WANT_READ && cause != SSL_ERROR_WANT_WRITE : result == 0 || errno != EAGAIN)
+    if (connection->tls ? cause != SSL_ERROR_WANT_READ && cause != SSL_ERROR_WANT_WRITE
+                        : result == 0 || errno != EAGAIN)
         load_fail("the server closed the connection");
     return 0;
 }
@@ -141,7 +147,8 @@ static void append_request(struct connection *connection, const struct caller *c
     if (caller->kind == CALL_PUT)
         append_text(connection, is_memcached ? " 0 0 " : "\r\n$");
     if (caller->kind == CALL_PUT || caller->kind == CALL_PUT_JOB || caller->kind == CALL_FINISH_JOB)
-        append_value(connection, caller->kind == CALL_FINISH_JOB ? taken_job[caller->number] : caller->key, caller->value_bytes);
+        append_value(connection, caller->kind == CALL_FINISH_JOB ? taken_job[caller->number] : caller->key,
+                     caller->value_bytes);
 }
 
 static void expect_reply(struct connection *connection, struct caller *caller)
@@ -188,7 +195,8 @@ struct reply {
     size_t value_bytes;
 };
 
-/** Parses one reply. Returns its end, or NULL if it is incomplete. Fails on errors, misses, and a count of 0, which means a lost job or replica. */
+/** Parses one reply. Returns its end, or NULL if it is incomplete. Fails on errors, misses, and a count of 0, which
+ *  means a lost job or replica. */
 static const char *parse_reply(const char *at, const char *end, struct reply *reply)
 {
     const char *line_end = memchr(at, '\n', (size_t)(end - at));
@@ -235,7 +243,8 @@ static void receive(unsigned number)
     do {
         char *space = connection->input + connection->input_bytes;
         size_t room = BUFFER_BYTES - connection->input_bytes;
-        bytes = check_transfer(connection, connection->tls ? SSL_read(connection->tls, space, (int)room) : recv(connection->fd, space, room, 0));
+        bytes = check_transfer(connection, connection->tls ? SSL_read(connection->tls, space, (int)room)
+                                                           : recv(connection->fd, space, room, 0));
         connection->input_bytes += bytes;
     } while (bytes > 0 && connection->tls && SSL_has_pending(connection->tls));
     const char *at = connection->input, *end = at + connection->input_bytes;

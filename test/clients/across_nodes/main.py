@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """See test/clients/across_nodes.py."""
+
 import random
 import sys
 
@@ -13,8 +14,9 @@ def transfer(grid, name, count):
     for _ in range(count):
         rng.shuffle(banks)
         amount, (one, other) = rng.randrange(1, 100), banks
-        grid.transaction().add(one, str(rng.randrange(20)), -amount).add(other, str(rng.randrange(20)), amount) \
-            .add(one, name).add(other, name).commit()
+        grid.transaction().add(one, str(rng.randrange(20)), -amount).add(other, str(rng.randrange(20)), amount).add(
+            one, name
+        ).add(other, name).commit()
 
 
 def put(grid, name, count):

@@ -8,5 +8,7 @@ try {
     console.log((await grid.read(1n << 20n, 5)).toString());
     await grid.close();
 } catch (error) {
-    console.log(`${error.status === "NOT_FOUND" && error.cause?.code === "ENOENT" ? "missing" : "error"}: ${error.message}`);
+    console.log(
+        `${error.status === "NOT_FOUND" && error.cause?.code === "ENOENT" ? "missing" : "error"}: ${error.message}`,
+    );
 }

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """See test/clients/default_grid.py."""
+
 import asyncio
 import sys
 

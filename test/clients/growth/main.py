@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """See test/clients/growth.py. The first argument is "blocking" or "asyncio"."""
+
 import asyncio
 import contextvars
 import json
@@ -17,7 +18,11 @@ async def call(function, *arguments, **options):
     """Calls a method of either interface. In a follower, a blocking one runs in a thread."""
     if MODE == "asyncio":
         return await function(*arguments, **options)
-    return await asyncio.to_thread(function, *arguments, **options) if IN_FOLLOWER.get() else function(*arguments, **options)
+    return (
+        await asyncio.to_thread(function, *arguments, **options)
+        if IN_FOLLOWER.get()
+        else function(*arguments, **options)
+    )
 
 
 async def scan(entries):
@@ -114,6 +119,7 @@ class Commands:
             IN_FOLLOWER.set(True)
             reader = self.busy.log.read()
             return [(await next_of(reader)).data for _ in range(int(count))]
+
         self.followers = asyncio.gather(work(), read())
 
     async def followed(self):
@@ -132,7 +138,9 @@ class Commands:
             return str(error)
 
     async def create(self, node):
-        region = await call(self.grid.create_region, f"{NAME}-{node}", dtype="<u8", shape=(2, 4), node=int(node), alignment=1 << 16)
+        region = await call(
+            self.grid.create_region, f"{NAME}-{node}", dtype="<u8", shape=(2, 4), node=int(node), alignment=1 << 16
+        )
         await call(self.grid.transaction().fence(region).write(region.address(), NAME.encode()).commit)
         region = await call(self.grid.grow_region, region.info.name, 128)
         await call(region.fetch_add, 120, 7)

@@ -2,11 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: stock.py [Python|Go|Java|Rust|Grpcurl]...
 
-Stock gRPC clients, with generated code only, call every method: without TLS on `mcomp dev`, and with TLS on a test grid. Also runs the examples of
-docs/use/grpc.md.
+Stock gRPC clients, with generated code only, call every method: without TLS on `mcomp dev`, and with TLS on a test
+grid. Also runs the examples of docs/use/grpc.md.
 
-Each language has a driver, started as `driver ADDRESS [TLS-NAME CA CERT KEY]`. For each input line "METHOD REQUEST" it calls that method of the generated
-stub. It prints "response MESSAGE" for each response, and then "status CODE OUTCOME TEXT". Messages and the text are in hexadecimal."""
+Each language has a driver, started as `driver ADDRESS [TLS-NAME CA CERT KEY]`. For each input line "METHOD REQUEST" it
+calls that method of the generated stub. It prints "response MESSAGE" for each response, and then "status CODE OUTCOME
+TEXT". Messages and the text are in hexadecimal."""
+
 import contextlib
 import json
 import os
@@ -42,7 +44,12 @@ class Driver:
 
     def __getattr__(self, method):
         def call(**fields):
-            print(method, getattr(api, f"{method}Request")(**fields).SerializeToString().hex(), file=self.process.stdin, flush=True)
+            print(
+                method,
+                getattr(api, f"{method}Request")(**fields).SerializeToString().hex(),
+                file=self.process.stdin,
+                flush=True,
+            )
             responses = []
             while (words := self.process.stdout.readline().rstrip("\n").split(" "))[0] == "response":
                 responses.append(getattr(api, f"{method}Response").FromString(bytes.fromhex(words[1])))
@@ -51,13 +58,18 @@ class Driver:
                 raise CallError(int(code), outcome, bytes.fromhex(text).decode())
             self.succeeded.add(method)
             return responses if method == "FetchSnapshot" else responses[0]
+
         return call
 
 
 @contextlib.contextmanager
 def dev_grid():
     """Runs `mcomp dev`, and yields the address of its first node."""
-    with subprocess.Popen([program("mcomp"), "dev", "--free-ports", "--size", "32MiB", "--no-web", "--json"], stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        [program("mcomp"), "dev", "--free-ports", "--size", "32MiB", "--no-web", "--json"],
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
         try:
             yield re.search(r"127\.0\.0\.1:\d+", json.loads(process.stdout.readline())["url"])[0]
         finally:
@@ -81,13 +93,24 @@ class EveryMethod:
         command = self.build()["driver"]
         with Grid(nodes=2, segment_size="32MiB", snapd=True, tls=True) as grid:
             files = grid.authorities[grid.name].certificate("admin-test")
-            self.call_every_method([*command, f"127.0.0.1:{grid.port(1)}", f"{grid.name}.mcomp", files.ca, files.cert, files.key])
+            self.call_every_method(
+                [*command, f"127.0.0.1:{grid.port(1)}", f"{grid.name}.mcomp", files.ca, files.cert, files.key]
+            )
 
     def call_every_method(self, command):
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             grid = Driver(process)
-            for check in (self.check_bytes, self.check_dictionaries, self.check_jobs, self.check_failed_jobs, self.check_logs, self.check_transactions,
-                          self.check_locks, self.check_snapshots, self.check_errors):
+            for check in (
+                self.check_bytes,
+                self.check_dictionaries,
+                self.check_jobs,
+                self.check_failed_jobs,
+                self.check_logs,
+                self.check_transactions,
+                self.check_locks,
+                self.check_snapshots,
+                self.check_errors,
+            ):
                 check(grid)
         self.assertEqual(process.returncode, 0)
         self.assertEqual(grid.succeeded, set(SERVICE.methods_by_name))
@@ -100,12 +123,19 @@ class EveryMethod:
         self.assertTrue(grid.Read(address=address, length=len(data)).data == bytes(8) + data[:-8])
 
     def check_dictionaries(self, grid):
-        values = {"a\0b": {"data": b"\xff\0"}, "gr\u00fc\u00df \U0001f600": {"text": "\u20ac"}, "min": {"integer": -2**63}, "real": {"real": 0.5},
-                  "json": {"json": '{"a":[1]}'}}
+        values = {
+            "a\0b": {"data": b"\xff\0"},
+            "gr\u00fc\u00df \U0001f600": {"text": "\u20ac"},
+            "min": {"integer": -(2**63)},
+            "real": {"real": 0.5},
+            "json": {"json": '{"a":[1]}'},
+        }
         for key, value in values.items():
             self.assertTrue(grid.Put(dictionary="d", key=key, value=value, if_version=0).stored)
         entry = grid.Get(dictionary="d", binary_key=b"a\0b").entry
-        self.assertFalse(grid.Put(dictionary="d", key="a\0b", value={"text": "late"}, if_version=entry.version + 1).stored)
+        self.assertFalse(
+            grid.Put(dictionary="d", key="a\0b", value={"text": "late"}, if_version=entry.version + 1).stored
+        )
         found, token = {}, ""
         while True:
             page = grid.Scan(dictionary="d", page_token=token)
@@ -117,25 +147,37 @@ class EveryMethod:
         self.assertTrue(grid.SetTtl(dictionary="d", key="max", ttl_ms=HOUR_MS).HasField("entry"))
         self.assertGreater(grid.Get(dictionary="d", key="max").entry.ttl_ms, 0)
         self.assertEqual(grid.Delete(dictionary="d", key="real", return_previous=True).previous.real, 0.5)
-        self.assertEqual([grid.RateLimit(dictionary="d", key="ip", limit=1, period_ms=HOUR_MS).allowed for _ in range(2)], [True, False])
+        self.assertEqual(
+            [grid.RateLimit(dictionary="d", key="ip", limit=1, period_ms=HOUR_MS).allowed for _ in range(2)],
+            [True, False],
+        )
         grid.Clear(dictionary="d")
         self.assertFalse(grid.Get(dictionary="d", key="min").HasField("entry"))
         self.assertTrue(grid.DropResource(dictionary="d").dropped)
 
     def check_jobs(self, grid):
         first = grid.PutJob(queue="q", value={"text": "ana"}, dedup_key="mail")
-        self.assertEqual(grid.PutJob(queue="q", value={"text": "ana"}, dedup_key="mail"), api.PutJobResponse(id=first.id, duplicate=True))
+        self.assertEqual(
+            grid.PutJob(queue="q", value={"text": "ana"}, dedup_key="mail"),
+            api.PutJobResponse(id=first.id, duplicate=True),
+        )
         job = grid.TakeJob(queue="q", lease_ms=HOUR_MS).job
         self.assertEqual((job.id, job.value.text, job.attempts), (first.id, "ana", 1))
         self.assertTrue(grid.RenewJob(job_token=job.job_token, lease_ms=HOUR_MS).renewed)
         self.assertEqual(grid.GetJob(queue="q", dedup_key="mail").job.state, api.JOB_STATE_LEASED)
         self.assertEqual([grid.FinishJob(job_token=job.job_token).finished for _ in range(2)], [True, False])
-        self.assertTrue(grid.CancelJob(queue="q", id=grid.PutJob(queue="q", value={"integer": 1}, delay_ms=HOUR_MS).id).cancelled)
+        self.assertTrue(
+            grid.CancelJob(queue="q", id=grid.PutJob(queue="q", value={"integer": 1}, delay_ms=HOUR_MS).id).cancelled
+        )
         self.assertFalse(grid.TakeJob(queue="q", wait_ms=10).HasField("job"))
 
     def check_failed_jobs(self, grid):
         def fail_job():
-            self.assertTrue(grid.RetryJob(job_token=grid.TakeJob(queue="once", lease_ms=HOUR_MS).job.job_token, error="no route").returned)
+            self.assertTrue(
+                grid.RetryJob(
+                    job_token=grid.TakeJob(queue="once", lease_ms=HOUR_MS).job.job_token, error="no route"
+                ).returned
+            )
 
         grid.CreateResource(name="once", queue={"max_attempts": 1})
         grid.PutJob(queue="once", value={"integer": 1})
@@ -150,10 +192,19 @@ class EveryMethod:
         self.assertEqual([entry.value.text for entry in grid.ReadLog(log="events", after=1).entries], ["b"])
 
     def check_transactions(self, grid):
-        transfer = [{"increment": {"dictionary": "accounts", "key": key, "integer": delta}} for key, delta in (("ana", -5), ("bo", 5))]
-        responses = [grid.Transact(operations=transfer, idempotency_key={"dictionary": "requests", "key": "1"}) for _ in range(2)]
-        self.assertEqual([(response.committed, response.duplicate) for response in responses], [(True, False), (True, True)])
-        results = grid.Batch(operations=[{"get": {"dictionary": "accounts", "key": key}} for key in ("ana", "bo")]).results
+        transfer = [
+            {"increment": {"dictionary": "accounts", "key": key, "integer": delta}}
+            for key, delta in (("ana", -5), ("bo", 5))
+        ]
+        responses = [
+            grid.Transact(operations=transfer, idempotency_key={"dictionary": "requests", "key": "1"}) for _ in range(2)
+        ]
+        self.assertEqual(
+            [(response.committed, response.duplicate) for response in responses], [(True, False), (True, True)]
+        )
+        results = grid.Batch(
+            operations=[{"get": {"dictionary": "accounts", "key": key}} for key in ("ana", "bo")]
+        ).results
         self.assertEqual([result.get.entry.value.integer for result in results], [-5, 5])
 
     def check_locks(self, grid):
@@ -171,16 +222,22 @@ class EveryMethod:
 
     def check_snapshots(self, grid):
         def call(method, **fields):
-            """Repeats the call while a round or a snapshot process misses its time limit, as it may on a slow machine."""
+            """Repeats the call while a round or a snapshot process misses its time limit, as it may on a slow
+            machine."""
+
             def attempt():
                 try:
                     response = method(**fields)
                 except CallError as error:
-                    if not late(error.text) and error.code not in (Status.UNAVAILABLE.value[0], Status.UNKNOWN.value[0]):
+                    if not late(error.text) and error.code not in (
+                        Status.UNAVAILABLE.value[0],
+                        Status.UNKNOWN.value[0],
+                    ):
                         raise
                     print(error, flush=True)
                     return None
                 return None if getattr(response, "unreachable_nodes", None) else response
+
             return wait_until(attempt, what="a response from the snapshot processes")
 
         name = call(grid.TakeSnapshot).snapshot.name
@@ -191,8 +248,10 @@ class EveryMethod:
             verify_snapshot(file.name)
 
     def check_errors(self, grid):
-        for call, status, text in ((lambda: grid.Write(region="missing", data=b"x"), Status.NOT_FOUND, "missing"),
-                                   (lambda: grid.Put(dictionary="d", key="k"), Status.INVALID_ARGUMENT, "value is required")):
+        for call, status, text in (
+            (lambda: grid.Write(region="missing", data=b"x"), Status.NOT_FOUND, "missing"),
+            (lambda: grid.Put(dictionary="d", key="k"), Status.INVALID_ARGUMENT, "value is required"),
+        ):
             with self.assertRaises(CallError) as caught:
                 call()
             self.assertEqual((caught.exception.code, caught.exception.outcome), (status.value[0], "not-applied"))
@@ -213,7 +272,9 @@ class Java(EveryMethod, unittest.TestCase):
     def test_example(self):
         command = self.build()["example"]
         with dev_grid() as address, tempfile.TemporaryDirectory() as directory:
-            output = subprocess.run([*command, address], cwd=directory, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True).stdout
+            output = subprocess.run(
+                [*command, address], cwd=directory, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True
+            ).stdout
             self.assertEqual(output, "hello\nvisits: 1\n")
             verify_snapshot(f"{directory}/backup.mcsnap")
 
@@ -224,7 +285,9 @@ class Rust(EveryMethod, unittest.TestCase):
     def test_example(self):
         command = self.build()["example"]
         with dev_grid() as address:
-            output = subprocess.run([*command, f"http://{address}"], stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True).stdout
+            output = subprocess.run(
+                [*command, f"http://{address}"], stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True
+            ).stdout
         self.assertEqual(output, "job 1 finished: true\n")
 
 
@@ -233,11 +296,21 @@ class Grpcurl(unittest.TestCase):
         page = (toolchains.TOP / "docs/use/grpc.md").read_text(encoding="utf-8")
         steps = re.findall(r"^\$ (grpcurl -plaintext .*)\n((?:(?!\$ |```).*\n)*)", page, re.M)
         self.assertGreaterEqual(len(steps), 4)
-        environment = {**os.environ, "PATH": f"{toolchains.find_grpcurl().parent}:{pathlib.Path(program('mcomp')).parent}:{os.environ['PATH']}"}
+        environment = {
+            **os.environ,
+            "PATH": f"{toolchains.find_grpcurl().parent}:{pathlib.Path(program('mcomp')).parent}:{os.environ['PATH']}",
+        }
         with dev_grid() as address, tempfile.TemporaryDirectory() as directory:
             for command, expected in steps:
-                done = subprocess.run(["bash", "-o", "pipefail", "-c", command.replace("127.0.0.1:7100", address)], cwd=directory, env=environment,
-                                      stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True)
+                done = subprocess.run(
+                    ["bash", "-o", "pipefail", "-c", command.replace("127.0.0.1:7100", address)],
+                    cwd=directory,
+                    env=environment,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                    timeout=PATIENCE_S,
+                    check=True,
+                )
                 self.assertEqual("".join(done.stdout.split()), "".join(expected.split()), command)
             verify_snapshot(f"{directory}/backup.mcsnap")
 

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Generates stubs from api.proto and builds the programs that use them, with each language's usual tools. All products go below the build directory."""
+"""Generates stubs from api.proto and builds the programs that use them, with each language's usual tools. All products
+go below the build directory."""
+
 import functools
 import os
 import pathlib
@@ -46,8 +48,14 @@ def build_go(name="driver"):
 
 @functools.cache
 def build_java():
-    directory = prepare("java", {"src/main/proto/api.proto": PROTO, "src/main/java/Driver.java": HERE / "java/Driver.java"})
-    subprocess.run(["mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"], cwd=directory, check=True)
+    directory = prepare(
+        "java", {"src/main/proto/api.proto": PROTO, "src/main/java/Driver.java": HERE / "java/Driver.java"}
+    )
+    subprocess.run(
+        ["mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"],
+        cwd=directory,
+        check=True,
+    )
     java = ["java", "-cp", f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"]
     return {"driver": [*java, "Driver"], "example": [*java, "Example"]}
 
@@ -55,7 +63,9 @@ def build_java():
 @functools.cache
 def build_rust():
     directory = prepare("rust", {"proto/api.proto": PROTO, "src/bin/driver.rs": HERE / "rust/driver.rs"})
-    subprocess.run(["cargo", "build", "-q"], cwd=directory, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}, check=True)
+    subprocess.run(
+        ["cargo", "build", "-q"], cwd=directory, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}, check=True
+    )
     return {"driver": [directory / "target/debug/driver"], "example": [directory / "target/debug/mcomp-example"]}
 
 

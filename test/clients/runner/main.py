@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs scenario steps with the Python client. The first argument is "blocking" or "asyncio". See ../README.md."""
+
 from __future__ import annotations
 
 import asyncio
@@ -15,7 +16,12 @@ import mcomp.aio
 
 Step = dict[str, Any]
 TIMEOUT_S = 300
-PARSERS = {"t": lambda text: bytes.fromhex(text).decode("utf-16-le", "surrogatepass"), "b": bytes.fromhex, "i": int, "r": float}
+PARSERS = {
+    "t": lambda text: bytes.fromhex(text).decode("utf-16-le", "surrogatepass"),
+    "b": bytes.fromhex,
+    "i": int,
+    "r": float,
+}
 
 
 def untag(tree: Any) -> Any:
@@ -66,10 +72,14 @@ class Runner:
         self.open = functools.cache(lambda grid, kind, name, **options: getattr(grids[grid], kind)(name, **options))
 
     def dict(self, step: Step) -> Any:
-        return self.open(step["grid"], "cache" if step.get("cache") else "dict", step["name"], nodes=step.get("nodes", 1))
+        return self.open(
+            step["grid"], "cache" if step.get("cache") else "dict", step["name"], nodes=step.get("nodes", 1)
+        )
 
     def limiter(self, step: Step) -> Any:
-        return self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False))
+        return self.grids[step["grid"]].limiter(
+            step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False)
+        )
 
     def if_version(self, step: Step) -> Any:
         return self.version if step.get("if_version") else None
@@ -82,7 +92,11 @@ class Runner:
 
     def call(self, txn: Any, target: Any, method: str, *arguments: Any, **options: Any) -> Any:
         """Call a method of the target, or add the same change to a transaction."""
-        return getattr(txn, method)(target, *arguments, **options) if txn else getattr(target, method)(*arguments, **options)
+        return (
+            getattr(txn, method)(target, *arguments, **options)
+            if txn
+            else getattr(target, method)(*arguments, **options)
+        )
 
     def op_reset(self, _: Step) -> None:
         self.open.cache_clear()
@@ -90,9 +104,18 @@ class Runner:
         self.numbers.clear()
 
     def op_put(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.dict(step), "put", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
-                         if_absent=step.get("if_absent", False), if_present=step.get("if_present", False), if_version=self.if_version(step),
-                         keep_expiry=step.get("keep_expiry", False))
+        return self.call(
+            txn,
+            self.dict(step),
+            "put",
+            untag(step["key"]),
+            untag(step["value"]),
+            expire=seconds(step, "expire_ms"),
+            if_absent=step.get("if_absent", False),
+            if_present=step.get("if_present", False),
+            if_version=self.if_version(step),
+            keep_expiry=step.get("keep_expiry", False),
+        )
 
     async def op_get(self, step: Step) -> Any:
         value = await resolve(self.dict(step).get(untag(step["key"]), ...))
@@ -108,8 +131,15 @@ class Runner:
         return txn.check(self.dict(step), untag(step["key"]), self.version)
 
     def op_add(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.dict(step), "add", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
-                         if_present=step.get("if_present", False))
+        return self.call(
+            txn,
+            self.dict(step),
+            "add",
+            untag(step["key"]),
+            untag(step["value"]),
+            expire=seconds(step, "expire_ms"),
+            if_present=step.get("if_present", False),
+        )
 
     async def op_entry(self, step: Step) -> Any:
         entry = await resolve(self.dict(step).entry(untag(step["key"])))
@@ -132,7 +162,9 @@ class Runner:
         return [[found[key]] if key in found else [] for key in keys]
 
     def op_put_many(self, step: Step) -> Any:
-        return self.dict(step).put_many(zip(untag(step["keys"]), untag(step["values"])), expire=seconds(step, "expire_ms"))
+        return self.dict(step).put_many(
+            zip(untag(step["keys"]), untag(step["values"])), expire=seconds(step, "expire_ms")
+        )
 
     def op_remove_many(self, step: Step) -> Any:
         return self.dict(step).delete_many(untag(step["keys"]))
@@ -161,7 +193,9 @@ class Runner:
         return self.limiter(step).reset(untag(step["key"]))
 
     async def op_push(self, step: Step, txn: Any = None) -> None:
-        await resolve(self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0))
+        await resolve(
+            self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0)
+        )
 
     async def op_take(self, step: Step) -> Any:
         job = self.jobs[step["name"]] = required(await resolve(self.queue(step).take()))
@@ -171,7 +205,9 @@ class Runner:
         return self.call(txn, self.jobs[step["name"]], "done")
 
     def op_retry(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0, error=untag(step.get("error")))
+        return self.call(
+            txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0, error=untag(step.get("error"))
+        )
 
     def op_counts(self, step: Step) -> Any:
         return self.queue(step).counts()
@@ -182,7 +218,12 @@ class Runner:
         return [job.data for job in failed]
 
     async def op_push_unique(self, step: Step, txn: Any = None) -> Any:
-        queue, key, value, delay = self.queue(step), untag(step["key"]), untag(step["value"]), seconds(step, "delay_ms") or 0
+        queue, key, value, delay = (
+            self.queue(step),
+            untag(step["key"]),
+            untag(step["value"]),
+            seconds(step, "delay_ms") or 0,
+        )
         if txn:
             return txn.put(queue, value, delay=delay, key=key)
         if "period_ms" in step:
@@ -205,7 +246,9 @@ class Runner:
         while cursor is not None:
             page, cursor = await resolve(self.queue(step).failed_page(step["page"], cursor))
             jobs += page
-        return [[job.data, job.error or "", job.failed_at is not None] for job in sorted(jobs, key=lambda job: job.number)]
+        return [
+            [job.data, job.error or "", job.failed_at is not None] for job in sorted(jobs, key=lambda job: job.number)
+        ]
 
     def op_retry_failed(self, step: Step) -> Any:
         return self.queue(step).retry_failed()
@@ -214,12 +257,15 @@ class Runner:
         return self.queue(step).remove_failed()
 
     async def op_take_any(self, step: Step) -> Any:
-        worker = self.grids[step["grid"]].worker(self.queue(step), self.queue({**step, "name": step["second"]}), grace=TIMEOUT_S)
+        worker = self.grids[step["grid"]].worker(
+            self.queue(step), self.queue({**step, "name": step["second"]}), grace=TIMEOUT_S
+        )
         values = []
 
         def work(job: Any) -> None:
             values.append(job.data)
             worker.stop()
+
         await resolve(worker.run(work))
         return values[0]
 
@@ -227,7 +273,9 @@ class Runner:
         return self.call(txn, self.log(step), "append", untag(step["value"]))
 
     async def op_read(self, step: Step) -> Any:
-        return [[entry.number, entry.data] for entry in await resolve(self.log(step).read(step.get("after", 0), wait=0))]
+        return [
+            [entry.number, entry.data] for entry in await resolve(self.log(step).read(step.get("after", 0), wait=0))
+        ]
 
     async def op_state(self, step: Step) -> Any:
         state = await resolve(self.log(step).state())
@@ -255,7 +303,10 @@ class Runner:
 
 
 async def main(mode: str, *configs: str) -> None:
-    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S) for config in configs]
+    grids: list[Any] = [
+        (mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S)
+        for config in configs
+    ]
     runner = Runner(grids)
     while line := await asyncio.to_thread(sys.stdin.readline):
         print(json.dumps(await runner.run(json.loads(line))), flush=True)

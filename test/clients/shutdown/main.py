@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """See test/clients/shutdown.py. The first argument is "blocking" or "asyncio"."""
+
 import asyncio
 import os
 import sys

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """See test/clients/under_faults.py."""
+
 import sys
 
 import mcomp

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Generates segment-v1: a segment of release 0.1 (commit 4b86369) whose server was killed in the middle of a write and of a commit. To regenerate it, run this
- *  in a built working tree of that commit:
+/** Generates segment-v1: a segment of release 0.1 (commit 4b86369) whose server was killed in the middle of a write and
+ *  of a commit. To regenerate it, run this in a built working tree of that commit:
  *
- *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/storage/segment -o make segment_v1.c test/unit/storage/segment/{fixture,stepper}.c \
- *          build/release/src/storage/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread && ./make >segment-v1
+ *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/storage/segment -o make segment_v1.c
+ *      test/unit/storage/segment/{fixture,stepper}.c \
+ *          build/release/src/storage/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread &&
+ *          ./make >segment-v1
  *
  *  The file holds the nonzero ranges of the shared memory object, each as offset (u64), length (u64) and data.
  *  test/unit/storage/segment/test_format.c checks its contents. */
@@ -65,7 +67,8 @@ static void fill(void)
     fixture_cut(fixture, 77);
     segment_capture_end(fixture->segment, 77);
 
-    struct lane_id executed = txn_open(fixture->segment, 1), prepared = txn_open(fixture->segment, 2), aborted = txn_open(fixture->segment, 4);
+    struct lane_id executed = txn_open(fixture->segment, 1), prepared = txn_open(fixture->segment, 2),
+                   aborted = txn_open(fixture->segment, 4);
     struct txn_item list[] = {READ(0, 16), WRITE(16384, 8, "executed")};
     struct segment_items items = ITEMS(list, found);
     DONE(txn_execute(fixture->segment, 0, &executed, &items, &view));
@@ -86,7 +89,8 @@ static void print_parts(void)
         while (end < fixture->map_bytes && memcmp(fixture->map + end, zeros, PART_BYTES) != 0)
             end += PART_BYTES;
         const uint64_t part[2] = {at, end - at};
-        if (end > at && (fwrite(part, sizeof part, 1, stdout) != 1 || fwrite(fixture->map + at, end - at, 1, stdout) != 1))
+        if (end > at &&
+            (fwrite(part, sizeof part, 1, stdout) != 1 || fwrite(fixture->map + at, end - at, 1, stdout) != 1))
             _exit(1);
         at = end > at ? end : at + PART_BYTES;
     }

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A long-running program for the Python client of an earlier release, which PYTHONPATH selects.
 
-It opens the grid that its argument names. Each line of input is a JSON list with the name of a method of Program and its arguments. The response is a line
-with {"value": …} or {"error": …}."""
+It opens the grid that its argument names. Each line of input is a JSON list with the name of a method of Program and
+its arguments. The response is a line with {"value": …} or {"error": …}."""
+
 import json
 import sys
 
@@ -36,7 +37,9 @@ class Program:
         self.grid.region(name).write(0, b"x")
 
     def transfer(self, source, target):
-        self.grid.transaction().add(self.grid.region(source).address(), -1).add(self.grid.region(target).address(), 1).commit()
+        self.grid.transaction().add(self.grid.region(source).address(), -1).add(
+            self.grid.region(target).address(), 1
+        ).commit()
 
     def try_lock(self, name):
         self.grid.lock(name, wait=False).release()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A queue with keys and error texts passes to the server and the command line of the previous release, and back."""
+
 import json
 import subprocess
 
@@ -23,7 +24,10 @@ class Rollback(JobQueueTestCase):
         for _ in range(2):
             self.commit("job_retry", **self.job_ref(self.take()), error=b"new")
         self.switch_to(releases.server(PREVIOUS))
-        self.assertEqual((self.connection.call("job_get", part=self.part, key=b"1")["status"], self.counts()), ("UNIMPLEMENTED", (98, 200, 0, 2)))
+        self.assertEqual(
+            (self.connection.call("job_get", part=self.part, key=b"1")["status"], self.counts()),
+            ("UNIMPLEMENTED", (98, 200, 0, 2)),
+        )
         jobs = self.scan()
         self.assertEqual([job["value"]["data"] for job in jobs], [b"%d" % number for number in range(1, 301)])
         for _ in range(98):
@@ -33,8 +37,10 @@ class Rollback(JobQueueTestCase):
         for _ in range(300):  # splits the blocks
             self.put("x" * 3000, delay_ms=HOUR_MS)
         self.switch_to(None)
-        self.assertEqual([(job["phase"], job["key"], job["error"], job["failed_at_ms"] > 0) for job in self.scan(only_failed=True)],
-                         [(FAILED, b"1", b"new", True), (FAILED, b"2", b"", False)])
+        self.assertEqual(
+            [(job["phase"], job["key"], job["error"], job["failed_at_ms"] > 0) for job in self.scan(only_failed=True)],
+            [(FAILED, b"1", b"new", True), (FAILED, b"2", b"", False)],
+        )
         self.assertEqual([self.put_unique(b"%d" % number)[1] for number in range(1, 301)], [True] * 100 + [False] * 200)
 
     def test_previous_command_line_reads_the_queue(self):
@@ -47,11 +53,19 @@ class Rollback(JobQueueTestCase):
         self.commit("job_retry", **self.job_ref(self.take()), error=b"new")
 
         def previous(*arguments):
-            return subprocess.run([releases.command_line(PREVIOUS), "-c", self.grid.config, *arguments], capture_output=True, text=True, check=False).stdout
+            return subprocess.run(
+                [releases.command_line(PREVIOUS), "-c", self.grid.config, *arguments],
+                capture_output=True,
+                text=True,
+                check=False,
+            ).stdout
 
-        self.assertEqual({json.loads(line)["number"] for line in previous("--json", "jobs", "list", "mails").splitlines()}, {1, 2})
+        self.assertEqual(
+            {json.loads(line)["number"] for line in previous("--json", "jobs", "list", "mails").splitlines()}, {1, 2}
+        )
         self.assertIn("1 waiting, 0 delayed, 0 taken, 1 failed", previous("jobs", "status", "mails"))
-        self.assertIn("jobs/mails has 1 failed jobs", previous("doctor"))  # it reads the queue's header and blocks itself
+        # it reads the queue's header and blocks itself
+        self.assertIn("jobs/mails has 1 failed jobs", previous("doctor"))
         self.assertEqual(previous("jobs", "take", "mails").strip(), "b")
         self.assertTrue(self.put_unique(b"b")[1])
 

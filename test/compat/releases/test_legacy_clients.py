@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Programs of earlier releases keep running while a grid grows, on the same mcomp.cfg. What is out of their reach gives them an error, and never other data."""
+"""Programs of earlier releases keep running while a grid grows, on the same mcomp.cfg. What is out of their reach gives
+them an error, and never other data."""
+
 import contextlib
 import json
 import os
@@ -31,8 +33,13 @@ class PythonProgram:
 
     def __init__(self, release, where):
         environment = dict(os.environ, PYTHONPATH=os.path.join(releases.sources(release), "clients", "python"))
-        self.process = subprocess.Popen([sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "legacy_program.py"), where],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment)
+        self.process = subprocess.Popen(
+            [sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "legacy_program.py"), where],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            env=environment,
+        )
 
     def close(self):
         self.process.communicate()
@@ -44,6 +51,7 @@ class PythonProgram:
             if "error" in response:
                 raise Refused(response["error"])
             return response["value"]
+
         return call
 
 
@@ -51,13 +59,24 @@ class CommandLineProgram:
     """The same methods, each as a run of `mcomp`."""
 
     def __init__(self, release, where):
-        self.command = [releases.command_line(release), *(["-c", where] if where.endswith(".cfg") else ["--connect", where]), "--timeout", PATIENCE]
+        self.command = [
+            releases.command_line(release),
+            *(["-c", where] if where.endswith(".cfg") else ["--connect", where]),
+            "--timeout",
+            PATIENCE,
+        ]
 
     def close(self):
         pass
 
     def run(self, *arguments):
-        done = subprocess.run([*self.command, *map(str, arguments)], capture_output=True, stdin=subprocess.DEVNULL, timeout=2 * PATIENCE_S, check=False)
+        done = subprocess.run(
+            [*self.command, *map(str, arguments)],
+            capture_output=True,
+            stdin=subprocess.DEVNULL,
+            timeout=2 * PATIENCE_S,
+            check=False,
+        )
         if done.returncode < 0 or done.returncode == 2:
             raise AssertionError(f"mcomp {arguments} ended with {done.returncode}: {done.stderr!r}")
         if done.returncode:
@@ -139,7 +158,9 @@ class LegacyTests:
     def open_grid(self, migration):
         for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
             releases.sources(release)
-        self.grid = self.enterContext(Grid(migration=migration, nodes=F, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", tls=False))
+        self.grid = self.enterContext(
+            Grid(migration=migration, nodes=F, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", tls=False)
+        )
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
     def start(self, release, where=None):
@@ -205,8 +226,10 @@ class LegacyTests:
         self.fill("shared", range(1))
         programs = [self.start(WITHOUT_STRUCTURES), self.start(WITH_STRUCTURES)]
         counting = self.start(WITH_STRUCTURES)
-        with Repeater(lambda: [program.transfer("source", "target") for program in programs]) as transfers, \
-                Repeater(lambda: counting.count("shared", "counter")) as counts:
+        with (
+            Repeater(lambda: [program.transfer("source", "target") for program in programs]) as transfers,
+            Repeater(lambda: counting.count("shared", "counter")) as counts,
+        ):
             for step in range(3):
                 part = self.client.region("dict/shared").info
                 self.client.create_region(f"obstacle-{step}", 4096, at=part.end)
@@ -219,9 +242,13 @@ class LegacyTests:
         self.assertEqual(self.client.dict("shared")["counter"], counts.done)
         self.assertEqual((self.word("source"), self.word("target")), (-2 * transfers.done, 2 * transfers.done))
         self.client.create_region("far", 4096, node=5)
-        programs.append(self.start(WITH_STRUCTURES, f"mcomp://127.0.0.1:{self.grid.port(4)},127.0.0.1:{self.grid.port(1)}"))
+        programs.append(
+            self.start(WITH_STRUCTURES, f"mcomp://127.0.0.1:{self.grid.port(4)},127.0.0.1:{self.grid.port(1)}")
+        )
         for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
-            programs += [self.start(release, where) for where in (self.grid.config, old_file, f"127.0.0.1:{self.grid.port(0)}")]
+            programs += [
+                self.start(release, where) for where in (self.grid.config, old_file, f"127.0.0.1:{self.grid.port(0)}")
+            ]
         for number, program in enumerate(programs):
             self.assertEqual(program.size(), F * K)
             program.create(f"new-{number}")

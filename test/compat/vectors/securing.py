@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """TLS for the vector player: simulates the nodes of a secured grid as docs/reference/protocol.md describes them."""
+
 from __future__ import annotations
 
 import socket
@@ -23,7 +24,8 @@ def server_context(presented: Certificate, trusted: str) -> ssl.SSLContext:
 
 
 class Nodes:
-    """The simulated nodes of one CA. Their TLS contexts are created on first use and can be shared by concurrent test cases."""
+    """The simulated nodes of one CA. Their TLS contexts are created on first use and can be shared by concurrent test
+    cases."""
 
     def __init__(self, authority: Authority) -> None:
         self.ca = authority.ca

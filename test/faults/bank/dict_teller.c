@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The bank of teller.h, with accounts in dictionaries that migrate and split.
  *
- *  Account i is the keys "balance-i" and "moves-i" in the dictionary bank-0 or bank-1. A transfer adds to all four keys of two accounts in one transaction.
- *  Other keys are ballast, which makes the dictionaries grow. An audit counts a key that it finds twice, or not at all, as a stranger. */
+ *  Account i is the keys "balance-i" and "moves-i" in the dictionary bank-0 or bank-1. A transfer adds to all four keys
+ *  of two accounts in one transaction. Other keys are ballast, which makes the dictionaries grow. An audit counts a key
+ *  that it finds twice, or not at all, as a stranger. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -79,7 +80,8 @@ static uint32_t count_strangers(const struct audit *audit)
 
 static void print_audit(const struct audit *audit)
 {
-    printf("balance=%" PRId64 " moves=%" PRId64 " strangers=%" PRIu32 "\n", audit->sum[BALANCE], audit->sum[MOVES], count_strangers(audit));
+    printf("balance=%" PRId64 " moves=%" PRId64 " strangers=%" PRIu32 "\n", audit->sum[BALANCE], audit->sum[MOVES],
+           count_strangers(audit));
 }
 
 static int visit_live_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -99,7 +101,8 @@ static enum mcomp_status scan_bank(struct bank *bank, bool only_keys, struct aud
 
 static void visit_stored_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
 {
-    count_key(arg, entry->key, entry->key_bytes, entry->value.type == DICT_INTEGER ? (int64_t)le64_get(entry->value.data) : 0);
+    count_key(arg, entry->key, entry->key_bytes,
+              entry->value.type == DICT_INTEGER ? (int64_t)le64_get(entry->value.data) : 0);
 }
 
 static enum mcomp_status read_snapshot(void *reader, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -107,7 +110,8 @@ static enum mcomp_status read_snapshot(void *reader, uint64_t address, void *byt
     return snapshot_reader_read(reader, address, length, bytes, err);
 }
 
-static enum mcomp_status audit_part(struct snapshot_reader *reader, const struct mcomp_region_info *info, struct audit *audit, struct err *err)
+static enum mcomp_status audit_part(struct snapshot_reader *reader, const struct mcomp_region_info *info,
+                                    struct audit *audit, struct err *err)
 {
     static uint8_t block[DICT_BLOCK_BYTES];
     struct dict dict = {0};
@@ -130,7 +134,12 @@ static enum mcomp_status audit_snapshot(const char *path, struct audit *audit, s
     if (status != MCOMP_OK)
         return status;
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
-    const struct region_source source = {snapshot_initial_nodes(header) * header->segment_size, header->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
+    const struct region_source source = {snapshot_initial_nodes(header) * header->segment_size,
+                                         header->segment_size,
+                                         UINT64_MAX,
+                                         read_snapshot,
+                                         reader,
+                                         NULL};
     status = region_directory_read(&directory, &source, err);
     for (size_t i = 0; i < directory.count && status == MCOMP_OK; i++)
         if (directory.entries[i].state == REGION_IN_USE && region_is_structure_name(directory.entries[i].info.name))
@@ -149,7 +158,8 @@ static enum mcomp_status open_accounts(struct bank *bank)
     for (uint32_t i = 0; i < FIELDS * bank->accounts && status == MCOMP_OK; i++) {
         uint32_t account = i / FIELDS;
         status = mcomp_dict_put(bank->dict[account % DICTS], key, format_key(key, (enum field)(i % FIELDS), account),
-                                mcomp_integer(i % FIELDS == BALANCE ? TELLER_BALANCE : 0), 0, MCOMP_PUT_IF_ABSENT, NULL, TELLER_TIMEOUT_MS, &bank->error);
+                                mcomp_integer(i % FIELDS == BALANCE ? TELLER_BALANCE : 0), 0, MCOMP_PUT_IF_ABSENT, NULL,
+                                TELLER_TIMEOUT_MS, &bank->error);
     }
     return status;
 }
@@ -157,15 +167,17 @@ static enum mcomp_status open_accounts(struct bank *bank)
 static enum mcomp_status transfer(struct bank *bank, struct mcomp_txn *txn, struct rng *rng, struct counts *counts)
 {
     char keys[2 * FIELDS][KEY_BYTES];
-    uint32_t from = rng_below(rng, bank->accounts), to = (from + 1 + rng_below(rng, bank->accounts - 1)) % bank->accounts;
+    uint32_t from = rng_below(rng, bank->accounts),
+             to = (from + 1 + rng_below(rng, bank->accounts - 1)) % bank->accounts;
     int64_t amount = 1 + rng_below(rng, AMOUNT_MAX);
     const int64_t deltas[2 * FIELDS] = {-amount, 1, amount, 1};
     enum mcomp_status status = MCOMP_OK;
     mcomp_txn_reset(txn);
     for (uint32_t i = 0; i < 2 * FIELDS && status == MCOMP_OK; i++) {
         uint32_t account = i < FIELDS ? from : to;
-        status = mcomp_txn_dict_add(txn, bank->dict[account % DICTS], keys[i], format_key(keys[i], (enum field)(i % FIELDS), account),
-                                    mcomp_integer(deltas[i]), 0, NULL, &bank->error);
+        status = mcomp_txn_dict_add(txn, bank->dict[account % DICTS], keys[i],
+                                    format_key(keys[i], (enum field)(i % FIELDS), account), mcomp_integer(deltas[i]), 0,
+                                    NULL, &bank->error);
     }
     if (status != MCOMP_OK)
         return status;
@@ -183,7 +195,8 @@ static enum mcomp_status check_scan(struct bank *bank)
     enum mcomp_status status = scan_bank(bank, true, &audit);
     if (status != MCOMP_OK || count_strangers(&audit) == 0)
         return status;
-    snprintf(bank->error.text, sizeof bank->error.text, "a scan has found the keys of %" PRIu32 " accounts twice, or not at all", count_strangers(&audit));
+    snprintf(bank->error.text, sizeof bank->error.text,
+             "a scan has found the keys of %" PRIu32 " accounts twice, or not at all", count_strangers(&audit));
     return MCOMP_DATA_LOSS;
 }
 
@@ -198,8 +211,8 @@ static void *wait_for_end_of_input(void *arg UNUSED)
 /** Returns true for the errors that a killed server or a busy grid may cause. */
 static bool is_excused(enum mcomp_status status)
 {
-    return status == MCOMP_OK || status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
-           status == MCOMP_RESOURCE_EXHAUSTED;
+    return status == MCOMP_OK || status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE ||
+           status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED;
 }
 
 static enum mcomp_status run_client(struct bank *bank, uint64_t seed, const char *counts_path)
@@ -209,7 +222,8 @@ static enum mcomp_status run_client(struct bank *bank, uint64_t seed, const char
     pthread_t thread;
     int file = open(counts_path, O_RDWR | O_CLOEXEC);
     struct counts *counts = mmap(NULL, sizeof *counts, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
-    MC_ASSERT(counts != MAP_FAILED && pthread_create(&thread, NULL, wait_for_end_of_input, NULL) == 0 && pthread_detach(thread) == 0);
+    MC_ASSERT(counts != MAP_FAILED && pthread_create(&thread, NULL, wait_for_end_of_input, NULL) == 0 &&
+              pthread_detach(thread) == 0);
     enum mcomp_status status = mcomp_txn_begin(bank->grid, &txn, &bank->error);
     while (is_excused(status) && !atomic_load(&stop))
         status = rng_below(&rng, SCAN_EVERY) == 0 ? check_scan(bank) : transfer(bank, txn, &rng, counts);
@@ -222,7 +236,8 @@ static enum mcomp_status run_command(struct bank *bank, char **argv)
 {
     static struct audit audit;
     const struct mcomp_dict_options options = {.must_exist = strcmp(argv[1], "open") != 0};
-    enum mcomp_status status = mcomp_open(&bank->grid, argv[2], &(struct mcomp_options){.client_name = "teller"}, &bank->error);
+    enum mcomp_status status =
+        mcomp_open(&bank->grid, argv[2], &(struct mcomp_options){.client_name = "teller"}, &bank->error);
     for (uint32_t i = 0; i < DICTS && status == MCOMP_OK; i++)
         status = mcomp_dict_open(bank->grid, dict_names[i], &options, &bank->dict[i], TELLER_TIMEOUT_MS, &bank->error);
     if (status != MCOMP_OK)

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The bank on a grid that grows from 3 to 6 nodes, with accounts in dictionaries that migrate and split (see dict_teller.c). `bank.py --grow` runs it."""
+"""The bank on a grid that grows from 3 to 6 nodes, with accounts in dictionaries that migrate and split (see
+dict_teller.c). `bank.py --grow` runs it."""
+
 import os
 import subprocess
 import time
@@ -18,8 +20,13 @@ ROUNDS = 24  # on one grid
 
 class DictTeller(tellers.Teller):
     def start(self, seed):
-        self.process = subprocess.Popen([program("dict_teller"), "run", self.grid.config, str(ACCOUNTS), str(seed), self.path], stdin=subprocess.PIPE,
-                                        stderr=subprocess.PIPE, text=True, env=dict(os.environ, MCOMP_LOCAL="yes" if self.number % 2 else "no"))
+        self.process = subprocess.Popen(
+            [program("dict_teller"), "run", self.grid.config, str(ACCOUNTS), str(seed), self.path],
+            stdin=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=dict(os.environ, MCOMP_LOCAL="yes" if self.number % 2 else "no"),
+        )
 
 
 class GrowingCampaign(tellers.Campaign):
@@ -71,7 +78,10 @@ def run(copies=1, journal=False, clients=3, rounds=ROUNDS, seed=1):
         begin = time.monotonic()
         with growth.open_grid(kind, seed) as grid:
             subprocess.run([program("dict_teller"), "open", grid.config, str(ACCOUNTS)], check=True)
-            with GrowingCampaign(grid, clients, seed) as campaign, growth.Growth(grid, DICTIONARIES, min(ROUNDS, rounds - first), seed) as growing:
+            with (
+                GrowingCampaign(grid, clients, seed) as campaign,
+                growth.Growth(grid, DICTIONARIES, min(ROUNDS, rounds - first), seed) as growing,
+            ):
                 while not growing.is_done():
                     campaign.wait_for_transfers(10 * clients)
                     if campaign.chance.randrange(3) == 0:
@@ -79,6 +89,9 @@ def run(copies=1, journal=False, clients=3, rounds=ROUNDS, seed=1):
                     growing.run_round(*[campaign.take_snapshots_around] if grid.snapd else [])
                 summary = growing.finish()
                 transfers = campaign.finish()
-        print(f"bank: kind=growth grid={kind} seed={seed} {summary} client_kills={campaign.client_kills} transfers={transfers} "
-              f"snapshots={campaign.snapshots} sum=exact seconds={time.monotonic() - begin:.1f}", flush=True)
+        print(
+            f"bank: kind=growth grid={kind} seed={seed} {summary} client_kills={campaign.client_kills} transfers={transfers} "
+            f"snapshots={campaign.snapshots} sum=exact seconds={time.monotonic() - begin:.1f}",
+            flush=True,
+        )
         seed += 1

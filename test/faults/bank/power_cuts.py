@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The bank of transactions on a grid with two copies and a journal, during power cuts and disk faults. `bank.py --copies 2 --journal` runs it."""
+"""The bank of transactions on a grid with two copies and a journal, during power cuts and disk faults.
+`bank.py --copies 2 --journal` runs it."""
+
 import subprocess
 import time
 
@@ -24,7 +26,8 @@ class DiskCampaign(tellers.Campaign):
 
 
 def run(clients=4, accounts=200, faults=FAULTS_PER_GRID, seed=1):
-    """Audits after every FAULTS_PER_GRID faults, and continues on a new grid. Each acknowledged transfer must be there, and each transfer is whole."""
+    """Audits after every FAULTS_PER_GRID faults, and continues on a new grid. Each acknowledged transfer must be there,
+    and each transfer is whole."""
     for first in range(0, faults, FAULTS_PER_GRID):
         begin, count = time.monotonic(), min(FAULTS_PER_GRID, faults - first)
         with DurableGrid(segment_size=tellers.K, seed=seed, longer_ms=10) as grid:
@@ -35,6 +38,9 @@ def run(clients=4, accounts=200, faults=FAULTS_PER_GRID, seed=1):
                     campaign.round()
                 transfers = campaign.finish()
             grid.assert_journals_match_memory()
-        print(f"bank: kind=transactions copies=2 journal=always clients={clients} seed={seed} transfers={transfers} faults={count} sum=exact "
-              f"seconds={time.monotonic() - begin:.1f}", flush=True)
+        print(
+            f"bank: kind=transactions copies=2 journal=always clients={clients} seed={seed} transfers={transfers} faults={count} sum=exact "
+            f"seconds={time.monotonic() - begin:.1f}",
+            flush=True,
+        )
         seed += 1

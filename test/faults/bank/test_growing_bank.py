@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""While a grid grows from 3 to 6 nodes, and dictionaries migrate and split, transactions make no money and lose none, whichever server is killed."""
+"""While a grid grows from 3 to 6 nodes, and dictionaries migrate and split, transactions make no money and lose none,
+whichever server is killed."""
+
 import os
 import unittest
 from unittest import mock

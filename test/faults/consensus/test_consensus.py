@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs council voters as processes. Under any fault, all must converge on the same log and no committed entry may be lost."""
+"""Runs council voters as processes. Under any fault, all must converge on the same log and no committed entry may be
+lost."""
+
 import collections
 import contextlib
 import itertools
@@ -29,9 +31,18 @@ class Voter:
     """A process of test/faults/consensus/voter.c."""
 
     def __init__(self, council: "Council", node: int, launcher: tuple[str, ...] = ()) -> None:
-        command = [*launcher, program("voter"), council.config(node), str(node), council.folder(node), str(council.ports[node].number)]
+        command = [
+            *launcher,
+            program("voter"),
+            council.config(node),
+            str(node),
+            council.folder(node),
+            str(council.ports[node].number),
+        ]
         with open(council.path(f"voter-{node}.err"), "ab") as errors:
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True)
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True
+            )
         self.leader: str | None = None
         self.answers: list[str] = []
         self.changed = threading.Condition()
@@ -137,13 +148,20 @@ class Council:
 
     def leader(self, *among: int) -> int:
         """Wait until the given voters agree on a leader among them."""
+
         def agreed() -> list[str]:
             reported = {self.voters[node].leader for node in among or self.voters}
-            return [name for name in reported if len(reported) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
+            return [
+                name
+                for name in reported
+                if len(reported) == 1 and name not in (None, "none") and int(name) in (among or self.voters)
+            ]
+
         return int(wait_until(agreed, what="a leader")[0])
 
     def request(self, node: int, text: str) -> bool:
-        """Return whether the voter accepts the entry. An accepted entry is lost if the voter stops leading before it is replicated."""
+        """Return whether the voter accepts the entry. An accepted entry is lost if the voter stops leading before it is
+        replicated."""
         accepted = self.voters[node].ask(f"request {text}") == "requested"
         self.requests[text] += accepted
         return accepted
@@ -164,15 +182,19 @@ class Council:
                     if text in self.voters[leader].entries():
                         return True
                 return False
+
             wait_until(adopted, what=text)
             appended.append(text)
         return appended
 
     def check_converged(self, *expected: str) -> list[str]:
-        """Wait until all voters have the same log, with these entries in order. No entry may appear more often than it was requested."""
+        """Wait until all voters have the same log, with these entries in order. No entry may appear more often than it
+        was requested."""
+
         def same() -> list[list[str]]:
             lists = [voter.entries() for voter in self.voters.values()]
             return lists[:1] if all(entries == lists[0] for entries in lists) and set(expected) <= set(lists[0]) else []
+
         entries = wait_until(same, what="the same list everywhere")[0]
         first = [entries.index(text) for text in expected]
         if first != sorted(first):
@@ -210,7 +232,8 @@ class Council:
 
 
 def inject_faults(council: Council, rng: random.Random) -> None:
-    """Inject faults for up to about a second, starting before the voters do. Afterwards all voters are running and connected."""
+    """Inject faults for up to about a second, starting before the voters do. Afterwards all voters are running and
+    connected."""
     end = time.monotonic() + rng.uniform(0.2, 1.2)
     frozen, cut = set(), set()
     may_delete = rng.random() < 0.5  # at most one voter may lose its directory
@@ -328,7 +351,10 @@ class Failures(unittest.TestCase):
             appended = council.add(3)
             council.kill(0)
             council.kill(1)
-            wait_until(lambda: "no majority; missing: the servers of the nodes 0, 1" in council.voters[2].ask("waits"), what="the reason")
+            wait_until(
+                lambda: "no majority; missing: the servers of the nodes 0, 1" in council.voters[2].ask("waits"),
+                what="the reason",
+            )
             wait_until(lambda: council.voters[2].leader == "none", what="the loss of the leader")
             self.assertEqual(council.voters[2].ask("request never"), "refused")
             council.start(1)
@@ -390,9 +416,9 @@ class Disks(unittest.TestCase):
                     council.start(others[0])
                     council.check_converged(*appended)
 
-
     def test_directory_lost_while_another_voter_is_down(self) -> None:
-        """A voter that learns of a replacement late, in a batch of entries, can later lead and replace a voter itself."""
+        """A voter that learns of a replacement late, in a batch of entries, can later lead and replace a voter
+        itself."""
         with Council(5) as council:
             appended = council.add(3)
             if council.leader() == 0:
@@ -424,7 +450,8 @@ class Disks(unittest.TestCase):
             council.check_converged(*appended)
 
     def test_majority_of_directories_lost(self) -> None:
-        """If most voters lose their directories, the committed entries are unknown, and no voter may claim to know them."""
+        """If most voters lose their directories, the committed entries are unknown, and no voter may claim to know
+        them."""
         with Council(3) as council:
             appended = council.add(3)
             council.check_converged(*appended)
@@ -434,8 +461,16 @@ class Disks(unittest.TestCase):
             os.rename(council.folder(1), kept)
             council.delete_state(2)
             council.start(0, 1, 2)
-            wait_until(lambda: "no majority: the servers of the nodes 1, 2 have lost their directories" in council.voters[0].ask("waits"), what="the reason")
-            wait_until(lambda: "was empty, and a majority of the others must let this voter in" in council.voters[1].ask("waits"), what="the reason")
+            wait_until(
+                lambda: "no majority: the servers of the nodes 1, 2 have lost their directories"
+                in council.voters[0].ask("waits"),
+                what="the reason",
+            )
+            wait_until(
+                lambda: "was empty, and a majority of the others must let this voter in"
+                in council.voters[1].ask("waits"),
+                what="the reason",
+            )
             council.kill(1)
             council.delete_state(1)
             os.rename(kept, council.folder(1))
@@ -464,6 +499,7 @@ class Disks(unittest.TestCase):
                 for node in range(3):  # the leader may have changed
                     council.request(node, "x" * 400)
                 return "No space left on device" in council.voters[full].ask("waits")
+
             wait_until(grow_log, what="a full disk")
             wait_until(lambda: council.voters[full].leader == "none", what="the loss of the leader")
             self.assertFalse(council.request(full, "never"))
@@ -530,24 +566,39 @@ class Authentication(unittest.TestCase):
         with Council(3) as council:
             appended = council.add(2)
             sender = {"grid": "council", "node": 1, "nodes": 3}
-            for join, says in (({}, "the sender is not a voter"),
-                               ({"sender": {**sender, "grid": "other"}, "id": 5, "state": b"\0"}, 'the grid here is "council" with 3 nodes'),
-                               ({"sender": {**sender, "node": 0}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2"),
-                               ({"sender": {**sender, "node": 77}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2")):
+            for join, says in (
+                ({}, "the sender is not a voter"),
+                (
+                    {"sender": {**sender, "grid": "other"}, "id": 5, "state": b"\0"},
+                    'the grid here is "council" with 3 nodes',
+                ),
+                (
+                    {"sender": {**sender, "node": 0}, "id": 5, "state": b"\0"},
+                    "the voters are the home processes of the nodes 0 to 2",
+                ),
+                (
+                    {"sender": {**sender, "node": 77}, "id": 5, "state": b"\0"},
+                    "the voters are the home processes of the nodes 0 to 2",
+                ),
+            ):
                 with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
                     stranger.raw(request("join", 1, **join))
                     self.assertIn(says, stranger.receive()["message"])
 
             def is_refused() -> bool:
-                """Node 1 is protected only while it is connected. After a stall of two seconds, it has to connect again."""
+                """Node 1 is protected only while it is connected. After a stall of two seconds, it has to connect
+                again."""
                 with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
                     stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
                     return "another server speaks for node 1" in stranger.receive().get("message", "")
+
             wait_until(is_refused, what="a refusal")
             council.kill(1)
             for message in (b"\xff\xff", b"", os.urandom(300), b"\x10\x01\x2a\x02\x08\x01"):
+
                 def joined(message: bytes = message) -> bool:
-                    """Return whether a new connection that sends `message` is accepted as a voter's. Later traffic does not matter."""
+                    """Return whether a new connection that sends `message` is accepted as a voter's. Later traffic does
+                    not matter."""
                     with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
                         stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
                         if stranger.receive()["status"] != "OK":
@@ -555,6 +606,7 @@ class Authentication(unittest.TestCase):
                         stranger.raw(frame(message))
                         idle(0.05)
                         return True
+
                 wait_until(joined, what="a place")
             council.start(1)
             appended += council.add(3)
@@ -571,7 +623,9 @@ class Authentication(unittest.TestCase):
                 shutil.copyfile(other, mine)
             council.start(0, 1, 2)
             wait_until(lambda: "node 1 answers there, not node 2" in council.log(), what="a refusal")
-            wait_until(lambda: council.voters[0].ask("waits").endswith("missing: the server of node 2"), what="the other one")
+            wait_until(
+                lambda: council.voters[0].ask("waits").endswith("missing: the server of node 2"), what="the other one"
+            )
             council.kill(2)
             for path, content in kept:
                 with open(path, "wb") as file:

@@ -3,11 +3,13 @@
  *
  *      voter CONFIG NODE FOLDER PORT
  *
- *  Listens on 127.0.0.1:PORT, with TLS if CONFIG has a security section. Log entries are strings. Reads one command per line from standard input:
+ *  Listens on 127.0.0.1:PORT, with TLS if CONFIG has a security section. Log entries are strings. Reads one command per
+ *  line from standard input:
  *      request TEXT   answered "requested" or "refused"
  *      list           answered "list TEXT TEXT …": all entries so far
  *      waits          answered "formed", or "waits TEXT"
- *  Prints "leader N" or "leader none" when the leader changes. At the end of its input it shuts down and prints "closed". */
+ *  Prints "leader N" or "leader none" when the leader changes. At the end of its input it shuts down and prints
+ *  "closed". */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -32,7 +34,7 @@ static struct {
     char *list;           /* the entries, each preceded by a space */
     size_t bytes;
     int listener;
-    uint32_t pending;     /* connections still waiting for their first message; also guarded by the lock */
+    uint32_t pending; /* connections still waiting for their first message; also guarded by the lock */
     pthread_cond_t finished;
     struct consensus *consensus;
 } voter = {.lock = PTHREAD_MUTEX_INITIALIZER, .finished = PTHREAD_COND_INITIALIZER};
@@ -109,7 +111,8 @@ static bool wait_for(int fd, short events)
 
 static bool run_handshake(struct channel *channel)
 {
-    static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
+    /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
+    static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER;
     struct err err;
     if (!tls_context_get_default())
         return true;
@@ -188,7 +191,9 @@ static void *listen_main(void *arg)
 
 static bool open_listener(const char *port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)strtoul(port, NULL, 10)), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {.sin_family = AF_INET,
+                                  .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
+                                  .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int on = 1;
     voter.listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     return voter.listener >= 0 && setsockopt(voter.listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
@@ -223,7 +228,8 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
     if (!config->security.on)
         return MCOMP_OK;
     memcpy(files.ca, config->security.ca, sizeof files.ca);
-    if (!config_security_file(config->security.cert, node, files.cert) || !config_security_file(config->security.key, node, files.key))
+    if (!config_security_file(config->security.cert, node, files.cert) ||
+        !config_security_file(config->security.key, node, files.key))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the path is too long");
     enum mcomp_status code = tls_context_open(&context, &files, config->grid, err);
     if (code == MCOMP_OK)
@@ -234,8 +240,13 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
 /** Processes commands until the end of standard input. */
 static bool run(const struct config *config, uint32_t node, char **arguments, struct err *err)
 {
-    const struct consensus_options options = {
-        .config = config, .self = node, .directory = arguments[0], .entry = on_entry, .save = save_state, .load = load_state, .leader = on_leader};
+    const struct consensus_options options = {.config = config,
+                                              .self = node,
+                                              .directory = arguments[0],
+                                              .entry = on_entry,
+                                              .save = save_state,
+                                              .load = load_state,
+                                              .leader = on_leader};
     pthread_t thread;
     char *line = NULL;
     size_t capacity = 0;
@@ -264,7 +275,8 @@ int main(int argc, char **argv)
         return 2;
     }
     uint32_t node = (uint32_t)strtoul(argv[2], NULL, 10);
-    bool ok = config_load(&config, argv[1], stderr, &err) == MCOMP_OK && open_tls(&config, node, &err) == MCOMP_OK && run(&config, node, argv + 3, &err);
+    bool ok = config_load(&config, argv[1], stderr, &err) == MCOMP_OK && open_tls(&config, node, &err) == MCOMP_OK &&
+              run(&config, node, argv + 3, &err);
     if (!ok)
         fprintf(stderr, "voter: %s\n", err.text);
     tls_context_close(tls_context_get_default());

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The clients of history.h, with words that are keys of one dictionary. The key of a word is its address as text, and an absent key counts as 0. The logs name
- *  addresses above those of any grid, so that the checker can take them together with the logs of raw clients. */
+/** The clients of history.h, with words that are keys of one dictionary. The key of a word is its address as text, and
+ *  an absent key counts as 0. The logs name addresses above those of any grid, so that the checker can take them
+ *  together with the logs of raw clients. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -17,15 +18,16 @@
 
 #define DICT_NAME "history"
 #define FIRST_ADDRESS (UINT64_C(1) << 48)
-#define FIRST_CLIENT UINT64_C(1000000) /* above the numbers of raw clients */
+#define FIRST_CLIENT UINT64_C(1000000)  /* above the numbers of raw clients */
 #define VALUE_LIMIT (UINT64_C(1) << 40) /* low enough that no sum overflows, which a dictionary refuses */
 #define CLIENTS_MAX 16u
 #define KEY_BYTES 24u
 #define TIMEOUT_MS 120000u
 #define STAY 16u /* operations at one place, on average */
 
-static const char usage[] = "usage: dict_history run CONFIG SHARED LOG CLIENTS SEED   work until standard input ends; LOG.N is the log of client N\n"
-                            "       dict_history end CONFIG SHARED LOG                read all keys that were ever used\n";
+static const char usage[] =
+    "usage: dict_history run CONFIG SHARED LOG CLIENTS SEED   work until standard input ends; LOG.N is the log of client N\n"
+    "       dict_history end CONFIG SHARED LOG                read all keys that were ever used\n";
 
 static const struct shape shape = {.segment_size = UINT64_C(1) << 30, .nodes = 3}; /* only spreads the addresses */
 
@@ -56,8 +58,10 @@ static enum mcomp_status run_single(struct dict_client *client, struct item *ite
     struct mcomp_value result = {0}, value = mcomp_integer((int64_t)item->value);
     if (item->kind == ITEM_WRITE)
         return mcomp_dict_put(client->dict, key, length, value, 0, MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, &client->error);
-    enum mcomp_status status = item->kind == ITEM_ADD ? mcomp_dict_add(client->dict, key, length, value, 0, &result, TIMEOUT_MS, &client->error)
-                                                      : mcomp_dict_get(client->dict, key, length, &result, TIMEOUT_MS, &client->error);
+    enum mcomp_status status =
+        item->kind == ITEM_ADD
+            ? mcomp_dict_add(client->dict, key, length, value, 0, &result, TIMEOUT_MS, &client->error)
+            : mcomp_dict_get(client->dict, key, length, &result, TIMEOUT_MS, &client->error);
     item->result = RESULT_VALUE;
     item->found = (uint64_t)result.integer - item->value;
     mcomp_value_free(&result);
@@ -73,8 +77,10 @@ static enum mcomp_status run_transaction(struct dict_client *client, struct item
     for (size_t i = 0; i < count && status == MCOMP_OK; i++) {
         size_t length = format_key(keys[i], &items[i]);
         const struct mcomp_value value = mcomp_integer((int64_t)items[i].value);
-        status = items[i].kind == ITEM_ADD ? mcomp_txn_dict_add(client->txn, client->dict, keys[i], length, value, 0, &sums[i], &client->error)
-                                           : mcomp_txn_dict_put(client->txn, client->dict, keys[i], length, value, 0, MCOMP_PUT_ALWAYS, &client->error);
+        status = items[i].kind == ITEM_ADD ? mcomp_txn_dict_add(client->txn, client->dict, keys[i], length, value, 0,
+                                                                &sums[i], &client->error)
+                                           : mcomp_txn_dict_put(client->txn, client->dict, keys[i], length, value, 0,
+                                                                MCOMP_PUT_ALWAYS, &client->error);
     }
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(client->txn, TIMEOUT_MS, NULL, &client->error);
@@ -90,9 +96,14 @@ static void run_call(struct dict_client *client, struct item *items, size_t coun
 {
     log_call(&client->log, client->number, 0, items, count);
     enum mcomp_status status = count == 1 ? run_single(client, items) : run_transaction(client, items, count);
-    log_end(&client->log, client->number, 0, status == MCOMP_OK ? END_OK : items->kind == ITEM_READ ? END_FAILED : END_UNKNOWN, items, count);
+    log_end(&client->log, client->number, 0,
+            status == MCOMP_OK         ? END_OK
+            : items->kind == ITEM_READ ? END_FAILED
+                                       : END_UNKNOWN,
+            items, count);
     atomic_fetch_add(&client->shared->ended, 1);
-    if (status == MCOMP_OK || status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED)
+    if (status == MCOMP_OK || status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE ||
+        status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED)
         return;
     fprintf(stderr, "dict_history: a call ended with %s: %s\n", mcomp_status_name(status), client->error.text);
     client->failed = true;
@@ -104,8 +115,11 @@ static size_t plan_call(struct dict_client *client, const struct place *place, s
     struct rng *rng = &client->rng;
     uint32_t first = rng_below(rng, place->words), count = rng_chance(rng, 300) ? 1 + rng_below(rng, place->words) : 1;
     for (uint32_t i = 0; i < count; i++) {
-        enum item_kind kind = count == 1 && rng_chance(rng, 500) ? ITEM_READ : rng_chance(rng, 500) ? ITEM_WRITE : ITEM_ADD;
-        items[i] = (struct item){.kind = kind, .address = FIRST_ADDRESS + place->address[(first + i) % place->words],
+        enum item_kind kind = count == 1 && rng_chance(rng, 500) ? ITEM_READ
+                              : rng_chance(rng, 500)             ? ITEM_WRITE
+                                                                 : ITEM_ADD;
+        items[i] = (struct item){.kind = kind,
+                                 .address = FIRST_ADDRESS + place->address[(first + i) % place->words],
                                  .value = kind == ITEM_READ ? 0 : rng_between(rng, 1, VALUE_LIMIT)};
     }
     return count;
@@ -160,10 +174,13 @@ int main(int argc, char **argv)
         fputs(usage, stderr);
         return 2;
     }
-    common.shared = mmap(NULL, sizeof *common.shared, PROT_READ | PROT_WRITE, MAP_SHARED, open(argv[3], O_RDWR | O_CLOEXEC), 0);
+    common.shared =
+        mmap(NULL, sizeof *common.shared, PROT_READ | PROT_WRITE, MAP_SHARED, open(argv[3], O_RDWR | O_CLOEXEC), 0);
     MC_ASSERT(common.shared != MAP_FAILED);
-    if (mcomp_open(&common.grid, argv[2], &(struct mcomp_options){.client_name = "history"}, &common.error) != MCOMP_OK ||
-        mcomp_dict_open(common.grid, DICT_NAME, &(struct mcomp_dict_options){.must_exist = 1}, &common.dict, TIMEOUT_MS, &common.error) != MCOMP_OK) {
+    if (mcomp_open(&common.grid, argv[2], &(struct mcomp_options){.client_name = "history"}, &common.error) !=
+            MCOMP_OK ||
+        mcomp_dict_open(common.grid, DICT_NAME, &(struct mcomp_dict_options){.must_exist = 1}, &common.dict, TIMEOUT_MS,
+                        &common.error) != MCOMP_OK) {
         fprintf(stderr, "dict_history: %s\n", common.error.text);
         return 1;
     }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The history checker on a grid that grows from 3 to 6 nodes. Half of the clients use raw words on the initial nodes, the others keys of a dictionary that
-migrates and splits (see dict_history.c). `history.py --grow` runs it."""
+"""The history checker on a grid that grows from 3 to 6 nodes. Half of the clients use raw words on the initial nodes,
+the others keys of a dictionary that migrates and splits (see dict_history.c). `history.py --grow` runs it."""
+
 import os
 import struct
 import subprocess
@@ -13,17 +14,29 @@ from lib.waiting import PATIENCE_S, wait_until
 
 PROGRAMS["dict_history"] = "test/faults/history/dict_history"
 DICTIONARY = "history"
-CLIENTS = 3           # of each process
-BETWEEN = 300         # operations of each kind from one round to the next
-RAW_BYTES = 1 << 20   # at the start and in the middle of each initial node: more than places.c uses in a run
+CLIENTS = 3  # of each process
+BETWEEN = 300  # operations of each kind from one round to the next
+RAW_BYTES = 1 << 20  # at the start and in the middle of each initial node: more than places.c uses in a run
 BORDER_BYTES = 4096
 
 
 class DictRecorder(history.Recorder):
     def __init__(self, campaign, seed):  # pylint: disable=super-init-not-called
-        self.process = subprocess.Popen([program("dict_history"), "run", campaign.grid.config, campaign.dict_shared, campaign.log("dict"), str(CLIENTS),
-                                         str(seed)], stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                                        env=dict(os.environ, MCOMP_LOCAL="yes" if seed % 2 else "no"))
+        self.process = subprocess.Popen(
+            [
+                program("dict_history"),
+                "run",
+                campaign.grid.config,
+                campaign.dict_shared,
+                campaign.log("dict"),
+                str(CLIENTS),
+                str(seed),
+            ],
+            stdin=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=dict(os.environ, MCOMP_LOCAL="yes" if seed % 2 else "no"),
+        )
 
 
 class GrowingCampaign(history.Campaign):
@@ -45,7 +58,10 @@ class GrowingCampaign(history.Campaign):
 
     def wait_for_both_kinds(self):
         wanted = self.dict_operations() + BETWEEN
-        wait_until(lambda: self.wait_for_operations(BETWEEN) or self.dict_operations() >= wanted, what="some operations on the dictionary")
+        wait_until(
+            lambda: self.wait_for_operations(BETWEEN) or self.dict_operations() >= wanted,
+            what="some operations on the dictionary",
+        )
 
     def kill_clients(self):
         i = self.chance.randrange(len(self.recorders))
@@ -55,7 +71,11 @@ class GrowingCampaign(history.Campaign):
 
     def finish(self):
         super().finish()
-        subprocess.run([program("dict_history"), "end", self.grid.config, self.dict_shared, self.log("dict-end")], check=True, timeout=2 * PATIENCE_S)
+        subprocess.run(
+            [program("dict_history"), "end", self.grid.config, self.dict_shared, self.log("dict-end")],
+            check=True,
+            timeout=2 * PATIENCE_S,
+        )
 
 
 def name_raw_memory(grid):
@@ -80,7 +100,12 @@ def run_grid(kind, rounds, seed):
                 growing.run_round()
             summary = growing.finish()
             campaign.finish()
-        history.judge(checker, campaign, seed, f"kind=growth grid={kind} seed={seed} {summary} load_s={time.monotonic() - begin:.1f}")
+        history.judge(
+            checker,
+            campaign,
+            seed,
+            f"kind=growth grid={kind} seed={seed} {summary} load_s={time.monotonic() - begin:.1f}",
+        )
 
 
 def run(copies=1, journal=False, rounds=history.ROUNDS, seed=1):

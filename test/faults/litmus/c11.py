@@ -1,18 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Enumerates all outcomes that the C11 memory model allows for a few short threads.
 
-A thread is a generator function. It yields an operation made by load(), store(), swap() or fence(), receives the value read, and returns its observations:
+A thread is a generator function. It yields an operation made by load(), store(), swap() or fence(), receives the value
+read, and returns its observations:
 
     def reader():
         ready = yield load("ready", ACQUIRE)
         return ready, (yield load("data"))
 
-results() enumerates all executions: every value that each load could get, every write it could come from, every order of the writes to each location.
-It keeps those that the axioms of RC11 permit (O. Lahav et al., "Repairing sequential consistency in C/C++11", 2017), with the release sequences of
-C++20. Processors such as ARM allow fewer behaviours, so code that is correct in this model is correct on them. One rule of RC11 is left out:
+results() enumerates all executions: every value that each load could get, every write it could come from, every order
+of the writes to each location. It keeps those that the axioms of RC11 permit (O. Lahav et al., "Repairing sequential
+consistency in C/C++11", 2017), with the release sequences of C++20. Processors such as ARM allow fewer behaviours, so
+code that is correct in this model is correct on them. One rule of RC11 is left out:
 that no load reads from a later store (load buffering), because ARM allows this.
 
 Plain accesses are treated as relaxed ones, as src/storage/segment/copy.h explains."""
+
 from __future__ import annotations
 
 import itertools
@@ -24,20 +27,21 @@ ACQUIRES, RELEASES = {ACQUIRE, ACQ_REL, SEQ_CST}, {RELEASE, ACQ_REL, SEQ_CST}
 
 
 class Operation(NamedTuple):
-    location: str | None           # None for a fence
+    location: str | None  # None for a fence
     order: int
     reads: bool = False
-    value: int | None = None    # the value that a store writes
-    change: Callable[[int], int | None] | None = None  # for a swap: maps the old value to the new one, or to None for no write
+    value: int | None = None  # the value that a store writes
+    # for a swap: maps the old value to the new one, or to None for no write
+    change: Callable[[int], int | None] | None = None
     failed: int = RELAXED
 
 
 class Event(NamedTuple):
-    thread: int                 # -1 for the initial value of a location
+    thread: int  # -1 for the initial value of a location
     location: str | None
     order: int
-    got: int | None             # None if the event does not read
-    put: int | None             # None if the event does not write
+    got: int | None  # None if the event does not read
+    put: int | None  # None if the event does not write
 
 
 Thread = Callable[[], Generator[Operation, Any, Any]]
@@ -52,8 +56,8 @@ def store(location: str, value: int, order: int = RELAXED) -> Operation:
 
 
 def swap(location: str, change: Callable[[int], int | None], order: int = SEQ_CST, failed: int = RELAXED) -> Operation:
-    """An atomic read-modify-write that returns the old value. If `change` returns None, it is a load with the order `failed`, like a failed
-    compare-and-swap."""
+    """An atomic read-modify-write that returns the old value. If `change` returns None, it is a load with the order
+    `failed`, like a failed compare-and-swap."""
     return Operation(location, order, reads=True, change=change, failed=failed)
 
 
@@ -146,24 +150,30 @@ def only(relation: Relation, begin: int, end: int) -> Relation:
 
 
 def synchronizes(events: list[Event], before: Relation, reads_from: list[int | None]) -> Relation:
-    """Return the synchronizes-with relation, from release operations and fences to the acquire operations and fences that observe them."""
+    """Return the synchronizes-with relation, from release operations and fences to the acquire operations and fences
+    that observe them."""
     found = [0] * len(events)
     for reader, source in enumerate(reads_from):
         if source is None:
             continue
         acquirers = 1 << reader if events[reader].order in ACQUIRES else 0
-        acquirers |= sum(1 << at for at in bits(before[reader]) if events[at].location is None and events[at].order in ACQUIRES)
+        acquirers |= sum(
+            1 << at for at in bits(before[reader]) if events[at].location is None and events[at].order in ACQUIRES
+        )
         writer: int | None = source
         while writer is not None and acquirers:  # a release sequence continues through read-modify-writes
             for releaser, event in enumerate(events):
-                if event.order in RELEASES and (releaser == writer or (event.location is None and before[releaser] >> writer & 1)):
+                if event.order in RELEASES and (
+                    releaser == writer or (event.location is None and before[releaser] >> writer & 1)
+                ):
                     found[releaser] |= acquirers
             writer = reads_from[writer]
     return found
 
 
 def is_allowed(events: list[Event], before: Relation, reads_from: list[int | None], written: Relation) -> bool:
-    """Return whether the axioms permit this execution. `before` is the program order; `written` is the modification order of each location."""
+    """Return whether the axioms permit this execution. `before` is the program order; `written` is the modification
+    order of each location."""
     size = len(events)
     everything, identity = (1 << size) - 1, [1 << at for at in range(size)]
     from_write, reads_before = [0] * size, [0] * size
@@ -176,15 +186,28 @@ def is_allowed(events: list[Event], before: Relation, reads_from: list[int | Non
     if any(mask >> at & 1 for at, mask in enumerate(union(happens, join(happens, sees)))):
         return False
     for at, event in enumerate(events):  # no write comes between the two halves of a read-modify-write
-        if event.put is not None and event.got is not None and any(written[between] >> at & 1 for between in bits(reads_before[at])):
+        if (
+            event.put is not None
+            and event.got is not None
+            and any(written[between] >> at & 1 for between in bits(reads_before[at]))
+        ):
             return False
     strong = sum(1 << at for at, event in enumerate(events) if event.order == SEQ_CST)
     if not strong:
         return True
     fences = sum(1 << at for at in bits(strong) if events[at].location is None)
-    same = [sum(1 << other for other in range(size) if events[other].location == events[at].location is not None) for at in range(size)]
+    same = [
+        sum(1 << other for other in range(size) if events[other].location == events[at].location is not None)
+        for at in range(size)
+    ]
     elsewhere = [mask & ~same[at] for at, mask in enumerate(before)]
-    chain = union(before, join(join(elsewhere, happens), elsewhere), [mask & same[at] for at, mask in enumerate(happens)], written, reads_before)
+    chain = union(
+        before,
+        join(join(elsewhere, happens), elsewhere),
+        [mask & same[at] for at, mask in enumerate(happens)],
+        written,
+        reads_before,
+    )
     begin = union(only(identity, strong, everything), only(union(identity, happens), fences, everything))
     end = union(only(identity, everything, strong), only(union(identity, happens), everything, fences))
     between_fences = only(union(happens, join(join(happens, sees), happens)), fences, fences)
@@ -197,8 +220,14 @@ def orders(events: list[Event], before: Relation) -> Iterator[Relation]:
     for at, event in enumerate(events):
         if event.location is not None and event.put is not None:
             locations.setdefault(event.location, []).append(at)
-    choices = [[one for one in itertools.permutations(writes) if all(not before[later] >> earlier & 1 for earlier, later in itertools.combinations(one, 2))]
-               for writes in locations.values()]
+    choices = [
+        [
+            one
+            for one in itertools.permutations(writes)
+            if all(not before[later] >> earlier & 1 for earlier, later in itertools.combinations(one, 2))
+        ]
+        for writes in locations.values()
+    ]
     for chosen in itertools.product(*choices):
         written = [0] * len(events)
         for one in chosen:
@@ -208,7 +237,8 @@ def orders(events: list[Event], before: Relation) -> Iterator[Relation]:
 
 
 def results(threads: list[Thread], first: dict[str, int], limit: int = 99) -> set[tuple[Any, ...]]:
-    """Return all possible outcomes of the threads. `first` holds the initial values; `limit` is the largest value written."""
+    """Return all possible outcomes of the threads. `first` holds the initial values; `limit` is the largest value
+    written."""
     values = possible_values(threads, first, limit)
     found: set[tuple[Any, ...]] = set()
     initial = [Event(-1, location, RELAXED, None, value) for location, value in first.items()]
@@ -216,12 +246,29 @@ def results(threads: list[Thread], first: dict[str, int], limit: int = 99) -> se
         result = tuple(value for _, value in runs)
         events = initial + [event for run, _ in runs for event in run]
         sources: list[list[Any]] = [
-            [at for at, event in enumerate(events) if event.put == reader.got and event.location == reader.location and event is not reader]
-            if reader.got is not None else [None] for reader in events]
+            [
+                at
+                for at, event in enumerate(events)
+                if event.put == reader.got and event.location == reader.location and event is not reader
+            ]
+            if reader.got is not None
+            else [None]
+            for reader in events
+        ]
         if result in found or not all(sources):
             continue
-        before = [sum(1 << later for later in range(at + 1, len(events)) if event.thread in (-1, events[later].thread) and events[later].thread >= 0)
-                  for at, event in enumerate(events)]
-        if any(is_allowed(events, before, list(reads_from), written) for written in orders(events, before) for reads_from in itertools.product(*sources)):
+        before = [
+            sum(
+                1 << later
+                for later in range(at + 1, len(events))
+                if event.thread in (-1, events[later].thread) and events[later].thread >= 0
+            )
+            for at, event in enumerate(events)
+        ]
+        if any(
+            is_allowed(events, before, list(reads_from), written)
+            for written in orders(events, before)
+            for reads_from in itertools.product(*sources)
+        ):
             found.add(result)
     return found

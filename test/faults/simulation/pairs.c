@@ -9,7 +9,8 @@
 
 #include "base/err.h"
 
-#define PROGRESS TICKS(60000) /* deadline after the last failure for answering all requests and restoring two copies of each node */
+/* deadline after the last failure for answering all requests and restoring two copies of each node */
+#define PROGRESS TICKS(60000)
 
 void pairs_report(struct pairs *world, enum verdict verdict, const char *format, ...)
 {
@@ -55,9 +56,11 @@ void pairs_send(struct pairs *world, const struct message *message)
         deliver_later(world, message, soon);
         return;
     }
-    if (message->kind != MESSAGE_REPLY && rng_chance(rng, world->loss)) /* replies are never dropped, since the client would only retry */
+    /* replies are never dropped, since the client would only retry */
+    if (message->kind != MESSAGE_REPLY && rng_chance(rng, world->loss))
         return;
-    deliver_later(world, message, rng_chance(rng, world->slow) ? (uint32_t)rng_spread(rng, 1, world->slow_ticks) : soon);
+    deliver_later(world, message,
+                  rng_chance(rng, world->slow) ? (uint32_t)rng_spread(rng, 1, world->slow_ticks) : soon);
     if (rng_chance(rng, world->repeats))
         deliver_later(world, message, (uint32_t)rng_spread(rng, 1, world->slow_ticks));
 }
@@ -67,9 +70,14 @@ static uint32_t delivery_time(const struct pairs *world, const struct message *m
 {
     const struct leader *leader = world->council.leader;
     switch (message->kind) {
-    case MESSAGE_ASK: return message->incarnation == leader[0].number ? leader[0].awake : message->incarnation == leader[1].number ? leader[1].awake : 0;
-    case MESSAGE_REPLY: return 0;
-    default: return world->pair[message->pair].server[message->side].awake;
+    case MESSAGE_ASK:
+        return message->incarnation == leader[0].number   ? leader[0].awake
+               : message->incarnation == leader[1].number ? leader[1].awake
+                                                          : 0;
+    case MESSAGE_REPLY:
+        return 0;
+    default:
+        return world->pair[message->pair].server[message->side].awake;
     }
 }
 
@@ -170,7 +178,7 @@ static void run_until_converged(struct pairs *world)
         step(world);
         if (world->now == end)
             pairs_report(world, VERDICT_STUCK, "node %u: %s", number,
-                       pair_is_idle(world, number) ? "it never has two copies again" : "clients wait for ever");
+                         pair_is_idle(world, number) ? "it never has two copies again" : "clients wait for ever");
     }
 }
 
@@ -212,8 +220,8 @@ static enum verdict run(uint64_t seed, uint32_t mistake, FILE *trace, const char
 
 static void end(uint64_t seeds)
 {
-    printf("seeds=%" PRIu64 " hours=%" PRIu64 " entries=%" PRIu64 " reigns=%" PRIu64 " answers=%" PRIu64 "\n", seeds, sum.ticks / TICKS(3600000),
-           sum.entries, sum.reigns, sum.answers);
+    printf("seeds=%" PRIu64 " hours=%" PRIu64 " entries=%" PRIu64 " reigns=%" PRIu64 " answers=%" PRIu64 "\n", seeds,
+           sum.ticks / TICKS(3600000), sum.entries, sum.reigns, sum.answers);
     free(world.messages);
 }
 
@@ -223,16 +231,18 @@ int pairs_main(int argc, char **argv)
 #define MISTAKE(name, verdict, text) {#name, text, VERDICT_##verdict},
         PAIR_MISTAKES(MISTAKE)
 #undef MISTAKE
-        {NULL, NULL, VERDICT_SOUND},
+            {NULL, NULL, VERDICT_SOUND},
     };
-    return simulation_main(argc, argv,
-                           &(struct simulation){
-                               .name = "sim_copies",
-                               .about = "Runs nodes with two copies, and the council that says which of them counts, through failures of all kinds, one world\n"
-                                        "for each seed, and judges every answer. ",
-                               .seeds = 3000,
-                               .mistakes = mistakes,
-                               .run = run,
-                               .end = end,
-                           });
+    return simulation_main(
+        argc, argv,
+        &(struct simulation){
+            .name = "sim_copies",
+            .about =
+                "Runs nodes with two copies, and the council that says which of them counts, through failures of all kinds, one world\n"
+                "for each seed, and judges every answer. ",
+            .seeds = 3000,
+            .mistakes = mistakes,
+            .run = run,
+            .end = end,
+        });
 }

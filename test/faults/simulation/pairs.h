@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** sim_copies: simulates nodes with two processes each, in one thread and in virtual time.
  *
- *  The council's table and the leader's decisions are the real code from src/council. The log is assumed to be correct. Everything else is a model:
- *  primaries and backups (docs/internals/replication.md), clients that write and read, delayed, lost or duplicated messages, and failures. */
+ *  The council's table and the leader's decisions are the real code from src/council. The log is assumed to be correct.
+ *  Everything else is a model: primaries and backups (docs/internals/replication.md), clients that write and read,
+ *  delayed, lost or duplicated messages, and failures. */
 #ifndef SIMULATION_PAIRS_H
 #define SIMULATION_PAIRS_H
 
@@ -16,32 +17,32 @@
 #include "faults/simulation/seeds.h"
 
 #define PAIRS_MAX 3u
-#define WRITES_MAX 48u    /* total number of writes per pair */
-#define OPERATIONS 4u     /* concurrent client requests per pair */
+#define WRITES_MAX 48u /* total number of writes per pair */
+#define OPERATIONS 4u  /* concurrent client requests per pair */
 #define ENTRIES_MAX 4096u
 #define QUEUE_MAX 64u
 #define TICKS(ms) ((ms) / 10u) /* time is counted in steps of 10 ms */
 
 /* ---- injected bugs that the simulation must detect; X(NAME, verdict, text) ---- */
 
-#define PAIR_MISTAKES(X)                                                                                                               \
-    X(START_UNCOUNTED, WRONG, "T1: START counts as an entry only if the row changes")                                                  \
-    X(LATE_WISH, WRONG, "T1: a wish counts although there is a newer entry")                                                           \
-    X(START_ANY_ROW, WRONG, "T2: a START counts in another row than the leader judged by")                                             \
-    X(HEARD_BEFORE, WRONG, "T2: the leader relies on what it heard before there was a reason")                                         \
-    X(HEARD_EMPTY, WRONG, "T2: a process that starts without a copy counts as heard")                                                  \
-    X(HEARD_LATE, WRONG, "T2: a message that was under way for long counts as a sign of life")                                         \
-    X(PARTNER_BELIEVED, WRONG, "T3: a backup that misses the primary is believed")                                                     \
-    X(OLD_ROLE, WRONG, "T4: a server that starts goes on with the role that it finds in the table")                                    \
-    X(START_ALONE, WRONG, "T4: a primary that starts removes its backup and goes on alone")                                            \
-    X(LAST_COPY_GIVEN, WRONG, "a last copy that starts loses the node to its partner")                                                 \
-    X(SILENCE_BY_CLOCK, WRONG, "a leader that was frozen takes others for dead")                                                       \
-    X(START_REFUSED, STUCK, "a START that had to wait is forgotten")                                                                   \
-    X(KEEP_CONFIRMING, WRONG, "rule 2: a new primary goes on confirming to the old one")                                               \
-    X(FILL_STALE, WRONG, "rule 8: a process is filled by another primary than that of its newest row")                                 \
-    X(KEEP_ANSWERS, WRONG, "rule 3: a replaced primary keeps answers that wait")                                                       \
-    X(WISH_EARLY, WRONG, "rule 9: BACKUP is wished before the copy has the earlier records")                                           \
-    X(OLD_COPY, WRONG, "a new council gives a node to its home process without a look at the other copy")                             \
+#define PAIR_MISTAKES(X)                                                                                  \
+    X(START_UNCOUNTED, WRONG, "T1: START counts as an entry only if the row changes")                     \
+    X(LATE_WISH, WRONG, "T1: a wish counts although there is a newer entry")                              \
+    X(START_ANY_ROW, WRONG, "T2: a START counts in another row than the leader judged by")                \
+    X(HEARD_BEFORE, WRONG, "T2: the leader relies on what it heard before there was a reason")            \
+    X(HEARD_EMPTY, WRONG, "T2: a process that starts without a copy counts as heard")                     \
+    X(HEARD_LATE, WRONG, "T2: a message that was under way for long counts as a sign of life")            \
+    X(PARTNER_BELIEVED, WRONG, "T3: a backup that misses the primary is believed")                        \
+    X(OLD_ROLE, WRONG, "T4: a server that starts goes on with the role that it finds in the table")       \
+    X(START_ALONE, WRONG, "T4: a primary that starts removes its backup and goes on alone")               \
+    X(LAST_COPY_GIVEN, WRONG, "a last copy that starts loses the node to its partner")                    \
+    X(SILENCE_BY_CLOCK, WRONG, "a leader that was frozen takes others for dead")                          \
+    X(START_REFUSED, STUCK, "a START that had to wait is forgotten")                                      \
+    X(KEEP_CONFIRMING, WRONG, "rule 2: a new primary goes on confirming to the old one")                  \
+    X(FILL_STALE, WRONG, "rule 8: a process is filled by another primary than that of its newest row")    \
+    X(KEEP_ANSWERS, WRONG, "rule 3: a replaced primary keeps answers that wait")                          \
+    X(WISH_EARLY, WRONG, "rule 9: BACKUP is wished before the copy has the earlier records")              \
+    X(OLD_COPY, WRONG, "a new council gives a node to its home process without a look at the other copy") \
     X(HOLD_LATE, WRONG, "rule 9: answers wait for the partner only when the row names it")
 
 enum pair_mistake {
@@ -71,8 +72,8 @@ struct held_reply {
 
 struct server {
     /* state of the machine */
-    bool up, dead;             /* `dead` is permanent */
-    uint32_t incarnation;             /* incremented at each start */
+    bool up, dead;               /* `dead` is permanent */
+    uint32_t incarnation;        /* incremented at each start */
     uint32_t back, awake, heard; /* when the process restarts, unfreezes, and reconnects to the council */
     /* state in shared memory, which survives a restart */
     bool has_copy;
@@ -81,14 +82,15 @@ struct server {
     /* state of the running process */
     uint64_t start, word;
     uint32_t next_poll;
-    struct council_row row;    /* the newest version that the process has read */
-    bool knows;                /* true once the process's START entry has taken effect */
+    struct council_row row; /* the newest version that the process has read */
+    bool knows;             /* true once the process's START entry has taken effect */
     enum council_kind wish;
-    uint64_t follows;          /* epoch of the primary that this process follows, or 0 */
+    uint64_t follows; /* epoch of the primary that this process follows, or 0 */
     bool lost, filling, holding, shut;
-    uint32_t needed;           /* while `holding`: the history length that the partner needs before BACKUP is proposed */
+    uint32_t needed; /* while `holding`: the history length that the partner needs before BACKUP is proposed */
     uint64_t sequence, answered, resync_sequence;
-    uint32_t confirmed, silence; /* `silence` is how long the partner has been unresponsive while this process was running */
+    /* `silence` is how long the partner has been unresponsive while this process was running */
+    uint32_t confirmed, silence;
     struct held_reply held[OPERATIONS];
 };
 
@@ -100,12 +102,12 @@ struct operation {
 
 struct pair {
     struct server server[2];
-    uint32_t cut[2];     /* when messages from this side reach the other side again */
+    uint32_t cut[2]; /* when messages from this side reach the other side again */
     struct operation operation[OPERATIONS];
     uint32_t writes, operations, reigns;
-    uint64_t known;      /* bit mask of the writes that any client has had acknowledged or has read */
+    uint64_t known;                /* bit mask of the writes that any client has had acknowledged or has read */
     uint64_t seen[WRITES_MAX + 1]; /* read results, indexed by number of writes */
-    bool has_last_read;  /* true once the final read, after the last fault, has started */
+    bool has_last_read;            /* true once the final read, after the last fault, has started */
 };
 
 /* ---- messages ---- */
@@ -117,7 +119,8 @@ struct message {
     uint32_t due, sent;
     uint32_t pair;
     enum council_side side; /* the sender for ASK, unused for REPLY, otherwise the receiver */
-    uint32_t incarnation;          /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
+    /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
+    uint32_t incarnation;
     union {
         struct council_poll_request ask;
         struct {
@@ -169,7 +172,8 @@ struct council {
     struct leader leader[2]; /* the leader, and a deposed leader that does not know it yet */
 };
 
-/** The fault model. ONE: machines lose their memory one at a time. SICK: one process of each pair fails repeatedly, the other never.
+/** The fault model. ONE: machines lose their memory one at a time. SICK: one process of each pair fails repeatedly, the
+ *  other never.
  *  MANY: any faults; data may be lost, but no reply may be wrong. */
 enum failures { FAILURES_ONE, FAILURES_SICK, FAILURES_MANY };
 
@@ -185,7 +189,8 @@ struct pairs {
     /* fault parameters chosen by the seed */
     enum failures failures;
     enum council_side sick;
-    uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches; /* rates in permille, except fault_kinds (a bit mask) and slow_ticks */
+    /* rates in permille, except fault_kinds (a bit mask) and slow_ticks */
+    uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches;
     bool steady; /* no message is late or lost */
     bool calm;   /* no more faults are injected */
     enum verdict verdict;
@@ -196,7 +201,8 @@ struct pairs {
 /* pairs.c */
 int pairs_main(int argc, char **argv);
 /** Records a violation. Only the first one is kept. */
-void pairs_report(struct pairs *world, enum verdict verdict, const char *format, ...) __attribute__((format(printf, 3, 4)));
+void pairs_report(struct pairs *world, enum verdict verdict, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 void pairs_trace(struct pairs *world, uint32_t pair, const char *format, ...) __attribute__((format(printf, 3, 4)));
 #define PAIRS_TRACE(world, ...) ((world)->trace ? pairs_trace(world, __VA_ARGS__) : (void)0)
 /** Sends the message, which may be delayed, duplicated or dropped depending on the seed. */
@@ -228,8 +234,8 @@ void council_message(struct pairs *world, const struct message *message);
 void council_step(struct pairs *world);
 void council_elect(struct pairs *world);
 bool council_has_queued(const struct pairs *world, uint32_t pair);
-/** Called when the process's machine dies. Discards its replies to the leader's current query, because a machine that dies between its reply and the log
- *  entry that relies on it is a known limitation. */
+/** Called when the process's machine dies. Discards its replies to the leader's current query, because a machine that
+ *  dies between its reply and the log entry that relies on it is a known limitation. */
 void council_drop_replies(struct pairs *world, uint32_t pair, enum council_side side);
 
 /** Simulates the loss of all voters' directories: their processes have exited, and a new council starts. */

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Simulated clients and the checks on their replies. Until it is answered, a request may reach either process of a node at any time. */
+/** Simulated clients and the checks on their replies. Until it is answered, a request may reach either process of a
+ *  node at any time. */
 #include "faults/simulation/pairs.h"
 
 static void start_operation(struct pairs *world, struct pair *pair, struct operation *operation)
 {
     bool is_write = pair->writes < WRITES_MAX && !world->calm && rng_chance(&world->rng, 500);
-    *operation = (struct operation){.open = true, .is_write = is_write, .number = ++pair->operations, .need = pair->known};
+    *operation =
+        (struct operation){.open = true, .is_write = is_write, .number = ++pair->operations, .need = pair->known};
     if (is_write)
         operation->write = pair->writes++;
 }
@@ -45,7 +47,8 @@ static void check_read(struct pairs *world, uint32_t number, const struct operat
 {
     struct pair *pair = &world->pair[number];
     if ((operation->need & ~seen) != 0)
-        pairs_report(world, VERDICT_WRONG, "node %u: a read misses what was acknowledged or seen before it began", number);
+        pairs_report(world, VERDICT_WRONG, "node %u: a read misses what was acknowledged or seen before it began",
+                     number);
     unsigned count = (unsigned)__builtin_popcountll(seen);
     for (unsigned i = 1; i <= WRITES_MAX; i++)
         if ((i <= count ? pair->seen[i] & ~seen : pair->seen[i] != 0 ? seen & ~pair->seen[i] : 0) != 0)

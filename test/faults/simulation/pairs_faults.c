@@ -2,7 +2,20 @@
 /** Fault injection for the simulated pairs. */
 #include "faults/simulation/pairs.h"
 
-enum fault { KILL, KILL_BOTH, LOSE_MEMORY, DIE, FREEZE, CUT_OFF, CUT_LINK, ELECT, FREEZE_LEADER, STALL, FORGET, FAULTS };
+enum fault {
+    KILL,
+    KILL_BOTH,
+    LOSE_MEMORY,
+    DIE,
+    FREEZE,
+    CUT_OFF,
+    CUT_LINK,
+    ELECT,
+    FREEZE_LEADER,
+    STALL,
+    FORGET,
+    FAULTS
+};
 
 static const char *const texts[FAULTS] = {
     [FREEZE] = "is frozen",
@@ -11,8 +24,8 @@ static const char *const texts[FAULTS] = {
     [STALL] = "and all others have no majority",
 };
 
-/** Returns true if the fault model lets this process lose its memory. Only one copy may fail at a time: the other must be in sync and not about to be
- *  dropped. */
+/** Returns true if the fault model lets this process lose its memory. Only one copy may fail at a time: the other must
+ *  be in sync and not about to be dropped. */
 static bool may_lose_memory(const struct pairs *world, uint32_t number, enum council_side side)
 {
     const struct council_row *row = &world->council.table.row[number];
@@ -22,7 +35,8 @@ static bool may_lose_memory(const struct pairs *world, uint32_t number, enum cou
     if (world->failures == FAILURES_SICK)
         return row->had_backup;
     if (row->primary_epoch == 0) /* a new council would treat a home process without memory as part of a new grid */
-        return side == COUNCIL_SECOND && !other->dead && !council_has_queued(world, number) && (world->pair[number].known & ~other->copy.set) == 0;
+        return side == COUNCIL_SECOND && !other->dead && !council_has_queued(world, number) &&
+               (world->pair[number].known & ~other->copy.set) == 0;
     if (!row->has_backup)
         return row->side != side && !other->dead;
     return other->has_copy && !other->dead && !council_has_queued(world, number);
@@ -41,8 +55,10 @@ static void kill(struct pairs *world, uint32_t number, enum council_side side)
 static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool permanently)
 {
     struct server *server = &world->pair[number].server[side];
-    bool is_awaited = world->council.table.row[number].primary_epoch == 0; /* a new council waits for this process until an operator starts a replacement */
-    if (server->dead || !may_lose_memory(world, number, side) || (permanently && is_awaited && world->failures == FAILURES_ONE))
+    /* a new council waits for this process until an operator starts a replacement */
+    bool is_awaited = world->council.table.row[number].primary_epoch == 0;
+    if (server->dead || !may_lose_memory(world, number, side) ||
+        (permanently && is_awaited && world->failures == FAILURES_ONE))
         return;
     kill(world, number, side);
     council_drop_replies(world, number, side);
@@ -55,7 +71,8 @@ static void lose_memory(struct pairs *world, uint32_t number, enum council_side 
 static void cut_link(struct pairs *world, uint32_t number)
 {
     struct pair *pair = &world->pair[number];
-    bool is_sick = world->failures == FAILURES_SICK; /* After a longer partition, a failing primary could have its partner removed: the one exception to T3. */
+    /* After a longer partition, a failing primary could have its partner removed: the one exception to T3. */
+    bool is_sick = world->failures == FAILURES_SICK;
     uint32_t until = world->now + (uint32_t)rng_spread(&world->rng, 1, is_sick ? TICKS(1300) : TICKS(5000));
     if (is_sick && (world->now < pair->cut[0] + TICKS(400) || world->now < pair->cut[1] + TICKS(400)))
         return;
@@ -66,7 +83,8 @@ static void cut_link(struct pairs *world, uint32_t number)
     PAIRS_TRACE(world, number, "the processes cannot reach each other (%u) until %u", ways, until);
 }
 
-/** Destroys the council's state, but only if every home process has a segment. Without one, it would be treated as a new grid if the others started late. */
+/** Destroys the council's state, but only if every home process has a segment. Without one, it would be treated as a
+ *  new grid if the others started late. */
 static void wipe_council(struct pairs *world)
 {
     for (uint32_t number = 0; number < world->pairs; number++) {
@@ -91,22 +109,43 @@ static void inject_fault(struct pairs *world, uint32_t number)
     if (!(world->fault_kinds >> fault & 1))
         return;
     switch ((enum fault)fault) {
-    case KILL: kill(world, number, side); return;
+    case KILL:
+        kill(world, number, side);
+        return;
     case KILL_BOTH:
         kill(world, number, side);
         if (world->failures != FAILURES_SICK)
             kill(world, number, pairs_other(side));
         return;
-    case LOSE_MEMORY: lose_memory(world, number, side, false); return;
-    case DIE: lose_memory(world, number, side, true); return;
-    case FREEZE: server->awake = until; break;
-    case CUT_OFF: server->heard = until; break;
-    case CUT_LINK: cut_link(world, number); return;
-    case ELECT: council_elect(world); return;
-    case FREEZE_LEADER: world->council.leader[0].awake = until; break;
-    case STALL: world->council.stalled = until; break;
-    case FORGET: wipe_council(world); return;
-    case FAULTS: return;
+    case LOSE_MEMORY:
+        lose_memory(world, number, side, false);
+        return;
+    case DIE:
+        lose_memory(world, number, side, true);
+        return;
+    case FREEZE:
+        server->awake = until;
+        break;
+    case CUT_OFF:
+        server->heard = until;
+        break;
+    case CUT_LINK:
+        cut_link(world, number);
+        return;
+    case ELECT:
+        council_elect(world);
+        return;
+    case FREEZE_LEADER:
+        world->council.leader[0].awake = until;
+        break;
+    case STALL:
+        world->council.stalled = until;
+        break;
+    case FORGET:
+        wipe_council(world);
+        return;
+    case FAULTS:
+        return;
     }
     PAIRS_TRACE(world, number, "%u %s until %u", side, texts[fault], until);
 }
@@ -125,7 +164,8 @@ void pairs_inject_faults(struct pairs *world)
 {
     restart(world);
     uint32_t number = rng_below(&world->rng, world->pairs);
-    bool is_critical = council_has_queued(world, number) || world->pair[number].server[0].holding || world->pair[number].server[1].holding;
+    bool is_critical = council_has_queued(world, number) || world->pair[number].server[0].holding ||
+                       world->pair[number].server[1].holding;
     if (!world->calm && rng_chance(&world->rng, is_critical ? 4 * world->faults : world->faults))
         inject_fault(world, number);
 }

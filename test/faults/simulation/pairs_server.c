@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A minimal model of one of a node's two processes, following the rules for primaries and backups in docs/internals/replication.md. */
+/** A minimal model of one of a node's two processes, following the rules for primaries and backups in
+ *  docs/internals/replication.md. */
 #include <string.h>
 
 #include "faults/simulation/pairs.h"
@@ -70,9 +71,12 @@ static void become_primary(struct pairs *world, uint32_t pair, enum council_side
     server->lost = !server->has_copy;
     if (server->lost && world->failures != FAILURES_MANY)
         pairs_report(world, VERDICT_WRONG, "node %u: its last copy is lost", pair);
-    if (server->row.entry == world->council.table.row[pair].entry && (world->pair[pair].known & ~server->copy.set) != 0 && !server->lost)
-        pairs_report(world, VERDICT_WRONG, "node %u: process %u begins a reign without an acknowledged write", pair, side);
-    PAIRS_TRACE(world, pair, "%u is the primary, with %u writes%s", side, server->copy.count, server->lost ? ": its memory is lost" : "");
+    if (server->row.entry == world->council.table.row[pair].entry &&
+        (world->pair[pair].known & ~server->copy.set) != 0 && !server->lost)
+        pairs_report(world, VERDICT_WRONG, "node %u: process %u begins a reign without an acknowledged write", pair,
+                     side);
+    PAIRS_TRACE(world, pair, "%u is the primary, with %u writes%s", side, server->copy.count,
+                server->lost ? ": its memory is lost" : "");
 }
 
 static void apply_row(struct pairs *world, uint32_t pair, enum council_side side, const struct council_row *row)
@@ -105,7 +109,9 @@ static uint64_t generation_of(const struct pairs *world, const struct server *se
 {
     if (world->mistake == PAIR_OLD_COPY)
         return 0;
-    return !server->has_copy ? COUNCIL_GENERATION_NONE : server->generation == 0 ? COUNCIL_GENERATION_ONLY : COUNCIL_GENERATION_NONE + server->generation;
+    return !server->has_copy         ? COUNCIL_GENERATION_NONE
+           : server->generation == 0 ? COUNCIL_GENERATION_ONLY
+                                     : COUNCIL_GENERATION_NONE + server->generation;
 }
 
 static void poll_leader(struct pairs *world, uint32_t pair, enum council_side side)
@@ -149,10 +155,12 @@ static void release_replies(struct pairs *world, uint32_t pair, enum council_sid
     struct server *server = server_of(world, pair, side);
     for (uint32_t i = 0; i < OPERATIONS; i++) {
         struct held_reply *held = &server->held[i];
-        if (!held->waits || (!pair_is_alone(world, pair, side) && (server->confirmed < held->length || server->answered < held->sequence)))
+        if (!held->waits || (!pair_is_alone(world, pair, side) &&
+                             (server->confirmed < held->length || server->answered < held->sequence)))
             continue;
         held->waits = false;
-        pairs_send(world, &(struct message){.kind = MESSAGE_REPLY, .pair = pair, .reply = {i, held->operation, held->seen}});
+        pairs_send(world,
+                   &(struct message){.kind = MESSAGE_REPLY, .pair = pair, .reply = {i, held->operation, held->seen}});
     }
 }
 
@@ -167,12 +175,13 @@ static void send_records(struct pairs *world, uint32_t pair, enum council_side s
                           .pair = pair,
                           .side = pairs_other(side),
                           .incarnation = server_of(world, pair, pairs_other(side))->incarnation,
-                          .records = {server->row.primary_epoch, server->row.entry, server->sequence, !server->row.has_backup, server->generation - 1,
-                          server->copy},
+                          .records = {server->row.primary_epoch, server->row.entry, server->sequence,
+                                      !server->row.has_backup, server->generation - 1, server->copy},
                       });
 }
 
-/** Planned switchover: stop accepting work, send all replies, then propose the change. Happens for failback, and occasionally at random. */
+/** Planned switchover: stop accepting work, send all replies, then propose the change. Happens for failback, and
+ *  occasionally at random. */
 static void try_switchover(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
@@ -180,7 +189,8 @@ static void try_switchover(struct pairs *world, uint32_t pair, enum council_side
         PAIRS_TRACE(world, pair, "%u wants to change sides", side);
         server->shut = true;
     }
-    if (server->shut && server->wish == COUNCIL_NOTHING && !has_held_replies(server) && server->confirmed == server->copy.count)
+    if (server->shut && server->wish == COUNCIL_NOTHING && !has_held_replies(server) &&
+        server->confirmed == server->copy.count)
         server->wish = COUNCIL_SWITCH;
 }
 
@@ -212,7 +222,8 @@ static void receive_confirm(struct pairs *world, const struct message *message)
 {
     struct server *server = server_of(world, message->pair, message->side);
     bool is_due = server->row.has_backup || (server->filling && message->confirm.sequence >= server->resync_sequence);
-    if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.primary_epoch || !is_due)
+    if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.primary_epoch ||
+        !is_due)
         return;
     server->silence = 0;
     if (server->wish == COUNCIL_OUT) /* the backup is reachable again */
@@ -239,7 +250,8 @@ static void receive_records(struct pairs *world, const struct message *message)
     if (!server->knows || (server->row.side == message->side && world->mistake != PAIR_KEEP_CONFIRMING))
         return;
     if (server->follows != message->records.reign) {
-        bool is_its_primary = server->row.entry >= message->records.row && server->row.primary_epoch == message->records.reign;
+        bool is_its_primary =
+            server->row.entry >= message->records.row && server->row.primary_epoch == message->records.reign;
         if (!message->records.anew || (!is_its_primary && world->mistake != PAIR_FILL_STALE))
             return;
         server->follows = message->records.reign;
@@ -278,10 +290,15 @@ void pair_message(struct pairs *world, const struct message *message)
         server->next_poll = world->now;
         apply_row(world, message->pair, message->side, &message->answer.row);
         return;
-    case MESSAGE_RECORDS: receive_records(world, message); return;
-    case MESSAGE_CONFIRM: receive_confirm(world, message); return;
+    case MESSAGE_RECORDS:
+        receive_records(world, message);
+        return;
+    case MESSAGE_CONFIRM:
+        receive_confirm(world, message);
+        return;
     case MESSAGE_ASK:
-    case MESSAGE_REPLY: return;
+    case MESSAGE_REPLY:
+        return;
     }
 }
 

@@ -15,8 +15,8 @@ struct mistake {
 };
 
 struct simulation {
-    const char *name, *about; /* `about` holds the lines of the usage text */
-    uint64_t seeds;           /* default number of seeds */
+    const char *name, *about;       /* `about` holds the lines of the usage text */
+    uint64_t seeds;                 /* default number of seeds */
     const struct mistake *mistakes; /* numbered from 1; terminated by an entry without a name */
     /** Runs one seed. `mistake` is the bug to inject, or 0. `finding` receives a static string. */
     enum verdict (*run)(uint64_t seed, uint32_t mistake, FILE *trace, const char **finding);

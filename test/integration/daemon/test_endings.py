@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Daemons shut down cleanly on SIGTERM in any state: each timer and thread stops before the resources that it uses are freed."""
+"""Daemons shut down cleanly on SIGTERM in any state: each timer and thread stops before the resources that it uses are
+freed."""
+
 import contextlib
 import os
 import random
@@ -78,7 +80,8 @@ class Shutdown(unittest.TestCase):
                     grid.start_processes((0, side))
 
     def test_sigterm_to_the_new_primary_during_takeover(self) -> None:
-        """The backup gets SIGTERM while it takes over, and the old primary resumes. Once both run again, the newest data is served."""
+        """The backup gets SIGTERM while it takes over, and the old primary resumes. Once both run again, the newest
+        data is served."""
         with ReplicatedGrid() as grid:
             for turn, delay_s in enumerate((0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
                 with self.subTest(delay_s):
@@ -102,10 +105,16 @@ class Shutdown(unittest.TestCase):
                 node, side = which = rng.randrange(grid.nodes), rng.choice((HOME, SECOND))
                 idle(rng.random() * rng.choice((0.02, 0.2, 2, FAILBACK_S)))
                 if rng.random() < 0.3:
-                    self.assertEqual(terminate(grid, grid.snapshot_processes[which]), 0, grid.snapshot_processes[which].log())
+                    self.assertEqual(
+                        terminate(grid, grid.snapshot_processes[which]), 0, grid.snapshot_processes[which].log()
+                    )
                     grid.start_snapshot_processes(which)
                 else:
-                    code = terminate_slowly(grid, node, side) if rng.random() < 0.5 else terminate(grid, grid.processes[which])
+                    code = (
+                        terminate_slowly(grid, node, side)
+                        if rng.random() < 0.5
+                        else terminate(grid, grid.processes[which])
+                    )
                     self.assertEqual(code, 0, grid.processes[which].log())
                     grid.start_processes(which)
             grid.wait_for_two_copies()

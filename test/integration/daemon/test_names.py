@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Host names that move to other addresses, as in containers, or resolve to several. Needs root, to give the processes their own /etc/hosts."""
+"""Host names that move to other addresses, as in containers, or resolve to several. Needs root, to give the processes
+their own /etc/hosts."""
+
 import json
 import re
 import subprocess
@@ -31,8 +33,12 @@ class NamedGrid(Grid):
         super().write_config(name, segment_size, **options)
         with open(self.config, encoding="utf-8") as file:
             text = file.read()
-        text = re.sub(r"node (\d) \{.*\}", lambda node: f'node {node[1]} {{ address = "n{node[1]}:{self.ports[0].number}" '
-                      f'snapshot_address = "n{node[1]}:{self.snapshot_ports[0].number}" }}', text)
+        text = re.sub(
+            r"node (\d) \{.*\}",
+            lambda node: f'node {node[1]} {{ address = "n{node[1]}:{self.ports[0].number}" '
+            f'snapshot_address = "n{node[1]}:{self.snapshot_ports[0].number}" }}',
+            text,
+        )
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(text)
 
@@ -58,7 +64,13 @@ class NamedGrid(Grid):
             self.snapds[node].wait_notice("READY=1")
 
     def run_named(self, *arguments):
-        return subprocess.run([*self.within, program("mcomp"), "-c", self.config, *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        return subprocess.run(
+            [*self.within, program("mcomp"), "-c", self.config, *arguments],
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE_S,
+            check=False,
+        )
 
 
 def lacks_mount_namespaces():
@@ -105,7 +117,9 @@ class HostNames(unittest.TestCase):
             grid.write_hosts(2, 3, also=("127.0.0.1 n0", "127.0.0.1 n1"))  # these addresses are tried first
             response = take(grid)
             self.assertEqual(response["status"], "OK", response["message"])
-            found = [line for line in json.loads(grid.run_named("--json", "doctor").stdout) if line["check"] == "network"]
+            found = [
+                line for line in json.loads(grid.run_named("--json", "doctor").stdout) if line["check"] == "network"
+            ]
             self.assertEqual([line["state"] for line in found], ["ok"], found)
 
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Servers in difficult environments: ports in use, names with several addresses, resource limits, and files owned by other users."""
+"""Servers in difficult environments: ports in use, names with several addresses, resource limits, and files owned by
+other users."""
+
 import contextlib
 import os
 import signal
@@ -23,7 +25,8 @@ OWN_NETWORK = 'mount --bind "$0" /etc/hosts && ip link set lo up && echo $((1 - 
 
 
 def free_port():
-    """Returns an unbound port. The grid's own ports will not do: the socket that reserves them lets other processes bind them too."""
+    """Returns an unbound port. The grid's own ports will not do: the socket that reserves them lets other processes
+    bind them too."""
     with contextlib.closing(Port()) as port:
         return port.number
 
@@ -76,7 +79,8 @@ class Ports(unittest.TestCase):
 @unittest.skipUnless(os.geteuid() == 0, "needs root, for a network of its own")
 class Names(unittest.TestCase):
     def run_inside(self, ipv6, script, nodes=2):
-        """Runs a shell script next to a grid whose nodes are at localhost, which resolves to an IPv4 and an IPv6 address."""
+        """Runs a shell script next to a grid whose nodes are at localhost, which resolves to an IPv4 and an IPv6
+        address."""
         with Grid(nodes=nodes, start=False) as grid:
             with open(grid.config, encoding="utf-8") as file:
                 text = file.read().replace("127.0.0.1:", "localhost:")
@@ -85,13 +89,22 @@ class Names(unittest.TestCase):
             with open(grid.path("hosts"), "w", encoding="utf-8") as file:
                 file.write(HOSTS)
             own = ["unshare", "--mount", "--net", "sh", "-c", OWN_NETWORK, grid.path("hosts")]
-            env = dict(os.environ, IPV6=str(int(ipv6)), MCOMP_CONFIG=grid.config, mcompd=program("mcompd"), mcomp=program("mcomp"), patience=PATIENCE)
+            env = dict(
+                os.environ,
+                IPV6=str(int(ipv6)),
+                MCOMP_CONFIG=grid.config,
+                mcompd=program("mcompd"),
+                mcomp=program("mcomp"),
+                patience=PATIENCE,
+            )
             if subprocess.run([*own, "true"], env=env, capture_output=True, check=False).returncode:
                 self.skipTest("needs name spaces for networks and mounts")
             start = "".join(f"$mcompd --node {i} --metrics-port {9100 + i} & " for i in range(nodes))
             there = "".join(f"$mcomp --timeout $patience read {i}MiB 1 >/dev/null; " for i in range(nodes))
             script = f"{start}{there}{script}; status=$?; kill $(jobs -p); wait; exit $status"
-            return subprocess.run([*own, "bash", "-c", script], env=env, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+            return subprocess.run(
+                [*own, "bash", "-c", script], env=env, capture_output=True, text=True, timeout=PATIENCE_S, check=False
+            )
 
     def test_name_with_an_address_that_is_not_configured(self):
         for ipv6 in (False, True):
@@ -105,11 +118,12 @@ class Names(unittest.TestCase):
                         assert_answered(done.stderr)
                     self.assertIn("Connection refused", done.stderr, "why the address that there is does not answer")
                     self.assertEqual("2 addresses, of which this machine has 1" in done.stderr, not ipv6, done.stderr)
+
                 with_timeout_option(self, check)
 
     def test_metrics_are_served_on_every_address(self):
         ask = "import sys, urllib.request as u; [u.urlopen('http://' + at + ':9100/metrics').read() for at in sys.argv[1:]]"
-        done = self.run_inside(True, f"{sys.executable} -c \"{ask}\" 127.0.0.1 [::1]", nodes=1)
+        done = self.run_inside(True, f'{sys.executable} -c "{ask}" 127.0.0.1 [::1]', nodes=1)
         self.assertEqual(done.returncode, 0, done.stderr)
 
 
@@ -156,8 +170,11 @@ class Owners(unittest.TestCase):
         grid.stop()
         for arguments in ((), ("--reset",)):
             stderr = self.as_nobody(*arguments)
-            self.assertRegex(stderr, rf"belongs to user root \(0\), this process runs as user \S+ \({NOBODY}\).*chown {NOBODY} {SHARED_MEMORY}/mcomp")
-        subprocess.run(["sh", "-c", stderr[stderr.index("chown "):].split('"')[0]], check=True)
+            self.assertRegex(
+                stderr,
+                rf"belongs to user root \(0\), this process runs as user \S+ \({NOBODY}\).*chown {NOBODY} {SHARED_MEMORY}/mcomp",
+            )
+        subprocess.run(["sh", "-c", stderr[stderr.index("chown ") :].split('"')[0]], check=True)
         self.assertIn("run it as that user", grid.run().stderr, "nor has root a use for those of others")
         try:
             server = grid.launch(launcher=AS_NOBODY)

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Rolling upgrade from release 0.1 and downgrade back, under load. No byte changes, and the sum of all balances stays the same.
+"""Rolling upgrade from release 0.1 and downgrade back, under load. No byte changes, and the sum of all balances stays
+the same.
 
-One test uses the current server to leave segments in the old format. Another runs the old programs, from $MCOMP_OLD_BUILD or built from the git history into
-build/release-0.1. That build is skipped if $MCOMP_TEST_SCALE is below 1."""
+One test uses the current server to leave segments in the old format. Another runs the old programs, from
+$MCOMP_OLD_BUILD or built from the git history into build/release-0.1. That build is skipped if $MCOMP_TEST_SCALE is
+below 1."""
+
 from __future__ import annotations
 
 import json
@@ -39,15 +42,31 @@ def old_release_directory() -> str:
     directory = os.path.join(TOP, "build", "release-0.1")
     if os.path.exists(os.path.join(directory, "done")):
         return directory
-    if subprocess.run(["git", "-C", TOP, "cat-file", "-e", f"{RELEASE}^{{commit}}"], capture_output=True, check=False).returncode:
+    if subprocess.run(
+        ["git", "-C", TOP, "cat-file", "-e", f"{RELEASE}^{{commit}}"], capture_output=True, check=False
+    ).returncode:
         raise unittest.SkipTest("the repository's history is not here")
     shutil.rmtree(directory, ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="mcomp-release-") as source:
         files = subprocess.run(["git", "-C", TOP, "archive", RELEASE], stdout=subprocess.PIPE, check=True).stdout
         subprocess.run(["tar", "-x", "-C", source], input=files, check=True)
-        subprocess.run(["cmake", "-S", source, "-B", directory, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1", "-DMCOMP_TESTS=OFF"],
-                       stdout=subprocess.DEVNULL, check=True)
-        subprocess.run(["cmake", "--build", directory, "--target", "mcompd", "mcomp-snapd"], stdout=subprocess.DEVNULL, check=True)
+        subprocess.run(
+            [
+                "cmake",
+                "-S",
+                source,
+                "-B",
+                directory,
+                "-DCMAKE_BUILD_TYPE=None",
+                "-DCMAKE_C_FLAGS=-O1",
+                "-DMCOMP_TESTS=OFF",
+            ],
+            stdout=subprocess.DEVNULL,
+            check=True,
+        )
+        subprocess.run(
+            ["cmake", "--build", directory, "--target", "mcompd", "mcomp-snapd"], stdout=subprocess.DEVNULL, check=True
+        )
     with open(os.path.join(directory, "done"), "w", encoding="utf-8"):
         return directory
 
@@ -67,7 +86,8 @@ def segment_ids(grid: Grid) -> list[int]:
 
 
 class Load:
-    """Runs clients that transfer money for the duration of the `with` block, and writes reference bytes that must not change."""
+    """Runs clients that transfer money for the duration of the `with` block, and writes reference bytes that must not
+    change."""
 
     def __init__(self, grid: Grid) -> None:
         self.grid = grid
@@ -79,8 +99,12 @@ class Load:
         self.clients: subprocess.Popen[str] | None = None
 
     def __enter__(self) -> "Load":
-        self.clients = subprocess.Popen([program("transfers"), self.grid.config, str(THREADS), "1000000000", str(self.seed)], stdout=subprocess.DEVNULL,
-                                        stderr=subprocess.PIPE, text=True)
+        self.clients = subprocess.Popen(
+            [program("transfers"), self.grid.config, str(THREADS), "1000000000", str(self.seed)],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         return self
 
     def wait(self, node: int) -> None:
@@ -126,15 +150,25 @@ class Upgrade(unittest.TestCase):
 
     def test_server_without_dictionaries_prompts_an_upgrade(self) -> None:
         with Grid(segment_size="8MiB", tls=False) as grid, OldReleaseRelay(grid, "open_part"):
-            for command in (("dict", "put", "x", "key", "value"), ("jobs", "put", "x", "value"), ("log", "append", "x", "value")):
+            for command in (
+                ("dict", "put", "x", "key", "value"),
+                ("jobs", "put", "x", "value"),
+                ("log", "append", "x", "value"),
+            ):
                 done = grid.mcomp(*command, check=False)
                 self.assertEqual(done.returncode, 1)
-                self.assertIn("the server of node 0 is of an earlier release, which has no dictionaries, queues and logs: upgrade it", done.stderr.decode())
+                self.assertIn(
+                    "the server of node 0 is of an earlier release, which has no dictionaries, queues and logs: upgrade it",
+                    done.stderr.decode(),
+                )
             self.assertEqual(json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"], [])
 
     def test_rolling_upgrade_from_release_0_1_and_back(self) -> None:
         release = old_release_directory()
-        server, snapd = substitute_launcher(f"{release}/src/server/mcompd"), substitute_launcher(f"{release}/src/snapd/mcomp-snapd")
+        server, snapd = (
+            substitute_launcher(f"{release}/src/server/mcompd"),
+            substitute_launcher(f"{release}/src/snapd/mcomp-snapd"),
+        )
         with Grid(nodes=NODES, segment_size=K, snapd=True, start=False, launcher=server) as grid:
             grid.start()
             for node in range(NODES):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """No user can lock others out of a node: when a resource runs out, the user with the largest share is evicted first."""
+
 from __future__ import annotations
 
 import collections
@@ -25,9 +26,9 @@ MIB = 1 << 20
 LONG = 256 << 10  # size of a long read in bytes
 PAGE = 4096
 SEEN = [1] * 1024  # page versions for unwritten pages; 1024 is also the maximum that one request can watch
-RANGES = 8         # maximum watch requests per connection
-CROWD = 316        # total connections of the programs in Starvation.LOADS
-WATCHED = 65536    # maximum watched pages per I/O thread
+RANGES = 8  # maximum watch requests per connection
+CROWD = 316  # total connections of the programs in Starvation.LOADS
+WATCHED = 65536  # maximum watched pages per I/O thread
 SECONDS = float(os.environ.get("MCOMP_FAIRNESS_S") or 3)
 RESERVED = 8  # connections reserved for administrators beyond max_connections
 
@@ -44,14 +45,18 @@ class UserGrid(contextlib.ExitStack):
         super().__enter__()
         self.enter_context(self.grid)
         authority = self.grid.authorities[self.grid.name]
-        self.certificates = {name: authority.user(name).environment() for name in self.names} | {"admin": self.grid.become}
+        self.certificates = {name: authority.user(name).environment() for name in self.names} | {
+            "admin": self.grid.become
+        }
         with open(self.grid.config, "a", encoding="utf-8") as config:
             config.writelines(f'user "{name}" {{ read = "all"  write = "all" }}\n' for name in self.names)
         self.grid.start()
         return self
 
     def connect(self, name: str, hello: bool = True) -> Connection:
-        return self.enter_context(Connection(self.grid.port(), hello=hello, tls=True, environment=self.certificates[name]))
+        return self.enter_context(
+            Connection(self.grid.port(), hello=hello, tls=True, environment=self.certificates[name])
+        )
 
 
 def is_served(client: Connection) -> bool:
@@ -88,14 +93,17 @@ class Connections(unittest.TestCase):
             self.assert_first_is_evicted(clients, users.connect("poor"))
             self.assert_first_is_evicted(clients[1:], users.connect("poor"))
             self.assert_first_is_evicted(clients[2:], users.connect("poor"))
-            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])  # both users now have the same number of connections
+            # both users now have the same number of connections
+            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])
 
     def test_without_security_address_with_most_connections_is_evicted(self) -> None:
         with Grid(tls=False, server=f"max_connections = {FULL}") as grid, contextlib.ExitStack() as stack:
             clients = [stack.enter_context(Connection(grid.port(), tls=False, source=HERE)) for _ in range(FULL)]
             for client in clients:
                 self.assertTrue(is_served(client))
-            self.assert_first_is_evicted(clients, stack.enter_context(Connection(grid.port(), tls=False, source=ELSEWHERE)))
+            self.assert_first_is_evicted(
+                clients, stack.enter_context(Connection(grid.port(), tls=False, source=ELSEWHERE))
+            )
 
     def test_administrators_have_a_reserve(self) -> None:
         with UserGrid("greedy", server=f"max_connections = {FULL}") as users:
@@ -109,7 +117,10 @@ class Connections(unittest.TestCase):
             clients = [users.connect("greedy") for _ in range(FULL)]
             for client in clients:
                 client.send("take", address=64, owner=os.urandom(16), ticket=1, wait_ms=3600000)
-            wait_until(lambda: users.connect("admin").call("status")["node_status"]["connections"] >= FULL, what="all to be there")
+            wait_until(
+                lambda: users.connect("admin").call("status")["node_status"]["connections"] >= FULL,
+                what="all to be there",
+            )
             self.assertTrue(is_served(users.connect("poor")))
             wait_until(lambda: any(is_closed(client) for client in clients), what="one to close")
             self.assertEqual(sum(is_closed(client) for client in clients), 1)
@@ -124,10 +135,16 @@ class Watches(unittest.TestCase):
                 for _ in range(RANGES):
                     client.send("watch", address=0, length=len(SEEN) * PAGE, seen=SEEN, wait_ms=60000)
             more, poor = users.connect("greedy"), users.connect("poor")
-            wait_until(lambda: more.call("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=1)["status"] == "RESOURCE_EXHAUSTED",
-                       what="all pages to be watched")
+            wait_until(
+                lambda: more.call("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=1)["status"]
+                == "RESOURCE_EXHAUSTED",
+                what="all pages to be watched",
+            )
             poor.send("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=60000)
-            wait_until(lambda: any(select.select([client.socket], [], [], 0)[0] for client in clients), what="a request to give way")
+            wait_until(
+                lambda: any(select.select([client.socket], [], [], 0)[0] for client in clients),
+                what="a request to give way",
+            )
             more.call("write", address=0, data=b"x")
             self.assertEqual([page["index"] for page in poor.receive()["watch"]["pages"]], [0])
 
@@ -135,20 +152,27 @@ class Watches(unittest.TestCase):
 class Buffers(unittest.TestCase):
     def test_one_address_cannot_use_all_buffers(self) -> None:
         """Clients from one address request large reads and never read the responses."""
-        with Grid(tls=False, segment_size="4MiB", server='max_buffers = "16MiB"') as grid, contextlib.ExitStack() as stack:
+        with (
+            Grid(tls=False, segment_size="4MiB", server='max_buffers = "16MiB"') as grid,
+            contextlib.ExitStack() as stack,
+        ):
             for _ in range(40):
                 client = stack.enter_context(Connection(grid.port(), tls=False, source=HERE, receive_buffer=4096))
                 client.send("read", address=0, length=4 * MIB)
             more = stack.enter_context(Connection(grid.port(), tls=False, source=HERE))
             other = stack.enter_context(Connection(grid.port(), tls=False, source=ELSEWHERE))
-            wait_until(lambda: more.call("read", address=0, length=LONG)["status"] == "RESOURCE_EXHAUSTED", what="the buffers to be full")
+            wait_until(
+                lambda: more.call("read", address=0, length=LONG)["status"] == "RESOURCE_EXHAUSTED",
+                what="the buffers to be full",
+            )
             self.assertEqual(other.call("read", address=0, length=LONG)["status"], "OK")
             self.assertEqual(other.call("write", address=0, data=bytes(LONG))["status"], "OK")
 
 
 class Scheduling(unittest.TestCase):
     def test_short_requests_overtake_long_ones(self) -> None:
-        """All requests arrive while the server is suspended. bytes_out in the status response shows how many long ones were served first."""
+        """All requests arrive while the server is suspended. bytes_out in the status response shows how many long ones
+        were served first."""
         with Grid(segment_size="4MiB") as grid, contextlib.ExitStack() as stack:
             long = [stack.enter_context(Connection(grid.port(), receive_buffer=LONG)) for _ in range(64)]
             short = stack.enter_context(Connection(grid.port(), source="" if grid.tls else ELSEWHERE))
@@ -163,24 +187,40 @@ class Scheduling(unittest.TestCase):
             self.assertTrue(all(client.receive()["status"] == "OK" for client in long for _ in range(16)))
 
 
-@unittest.skipIf("TSAN_OPTIONS" in os.environ, "with ThreadSanitizer, it takes minutes to make 300 connections beside these loads")
+@unittest.skipIf(
+    "TSAN_OPTIONS" in os.environ, "with ThreadSanitizer, it takes minutes to make 300 connections beside these loads"
+)
 class Starvation(unittest.TestCase):
-    """One user generates the heaviest load that ordinary calls allow, for $MCOMP_FAIRNESS_S seconds. The latencies of other users are printed, not checked."""
+    """One user generates the heaviest load that ordinary calls allow, for $MCOMP_FAIRNESS_S seconds. The latencies of
+    other users are printed, not checked."""
 
-    LOADS: ClassVar = [("--size", "256KiB", "--connections", "16", "--depth", "16"),
-                       ("--size", "64", "--connections", "100", "--depth", "16"),
-                       ("--size", "4MiB", "--connections", "4", "--depth", "4"),
-                       ("--op", "write", "--size", "2MiB", "--connections", "16", "--depth", "16"),
-                       ("--op", "txn", "--connections", "130"),
-                       ("--op", "txn2", "--connections", "50")]
+    LOADS: ClassVar = [
+        ("--size", "256KiB", "--connections", "16", "--depth", "16"),
+        ("--size", "64", "--connections", "100", "--depth", "16"),
+        ("--size", "4MiB", "--connections", "4", "--depth", "4"),
+        ("--op", "write", "--size", "2MiB", "--connections", "16", "--depth", "16"),
+        ("--op", "txn", "--connections", "130"),
+        ("--op", "txn2", "--connections", "50"),
+    ]
 
     def start_load(self, users: UserGrid) -> list[subprocess.Popen]:
         """Starts benchmarks, which it returns, and opens connections with requests that block for ever."""
         benchmarks = []
         environment = {**os.environ, **users.certificates["greedy"]}
         for arguments in self.LOADS:
-            command = [program("mcomp"), "-c", users.grid.config, "--timeout", PATIENCE, "bench", "--span", "4MiB",
-                       "--seconds", str(int(SECONDS) + PATIENCE_S), *arguments]
+            command = [
+                program("mcomp"),
+                "-c",
+                users.grid.config,
+                "--timeout",
+                PATIENCE,
+                "bench",
+                "--span",
+                "4MiB",
+                "--seconds",
+                str(int(SECONDS) + PATIENCE_S),
+                *arguments,
+            ]
             process = subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             users.callback(process.wait)
             users.callback(process.kill)
@@ -190,7 +230,9 @@ class Starvation(unittest.TestCase):
             for _ in range(RANGES):
                 client.send("watch", address=4 * MIB, length=len(SEEN) * PAGE, seen=SEEN, wait_ms=60000)
             for ticket in range(1, 1000):
-                client.send("take", address=4 * MIB, owner=number.to_bytes(16, "little"), ticket=ticket, wait_ms=3600000)
+                client.send(
+                    "take", address=4 * MIB, owner=number.to_bytes(16, "little"), ticket=ticket, wait_ms=3600000
+                )
         return benchmarks
 
     def test_others_are_served(self) -> None:
@@ -202,8 +244,10 @@ class Starvation(unittest.TestCase):
             def is_fully_loaded() -> bool:
                 now = status.call("status")["node_status"]
                 return bool(now["connections"] > CROWD and now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
+
             wait_until(is_fully_loaded, what="all that the greedy user wants")
-            for benchmark in benchmarks:  # lower the priority only now: on a busy machine, low-priority processes would never connect
+            # lower the priority only now: on a busy machine, low-priority processes would never connect
+            for benchmark in benchmarks:
                 with contextlib.suppress(OSError):
                     for thread in os.listdir(f"/proc/{benchmark.pid}/task"):
                         os.setpriority(os.PRIO_PROCESS, int(thread), os.getpriority(os.PRIO_PROCESS, 0) + 5)
@@ -237,7 +281,9 @@ class Starvation(unittest.TestCase):
             received, sent = (after[name] - before[name] for name in ("bytes_in", "bytes_out"))
             print(f"\nthe node received {received / 1e6:.0f} MB, and sent {sent / 1e6:.0f} MB")
             for (op, _), taken in times.items():
-                print(f"{op:20} {len(taken):6} times, median {statistics.median(taken) * 1e3:8.2f} ms, longest {max(taken) * 1e3:8.2f} ms")
+                print(
+                    f"{op:20} {len(taken):6} times, median {statistics.median(taken) * 1e3:8.2f} ms, longest {max(taken) * 1e3:8.2f} ms"
+                )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Direct reads from the memory of nodes on this machine. They return what the server would, and everything else goes to the server."""
+"""Direct reads from the memory of nodes on this machine. They return what the server would, and everything else goes to
+the server."""
+
 from __future__ import annotations
 
 import contextlib
@@ -79,10 +81,10 @@ class DirectReads(unittest.TestCase):
                 self.assertFalse(client.is_local(1 - first))
                 for _ in range(2):
                     for address in (0, 4096, size - 64, size - 63, size - 1, size, size + 4096, 2 * size - 64):
-                        self.assertEqual(client.read(address, 64), data[address:address + 64])
+                        self.assertEqual(client.read(address, 64), data[address : address + 64])
                 self.assertTrue(client.is_local(0) and client.is_local(1))
                 before = read_count(grid)
-                self.assertEqual(client.read(0, 64) + client.read(size - 64, 64), data[:64] + data[size - 64:size])
+                self.assertEqual(client.read(0, 64) + client.read(size - 64, 64), data[:64] + data[size - 64 : size])
                 self.assertEqual(read_count(grid), before)
 
     def test_multi_range_read_is_direct(self) -> None:
@@ -97,12 +99,12 @@ class DirectReads(unittest.TestCase):
             for first in (0, size):  # first one node is mapped, then both
                 client.read(first)
                 for requested in (usual, [*usual, (size - 4, 8)], [(0, 70000)]):
-                    self.assertEqual(client.read_many(requested), [data[at:at + length] for at, length in requested])
+                    self.assertEqual(client.read_many(requested), [data[at : at + length] for at, length in requested])
             self.assertEqual(client.read_many([(0, 8), (2 * size - 7, 8)]), OUT_OF_RANGE)
             self.assertEqual(client.read_many([(0, 8), (100, 8)], write=b"replaced"), [data[:8], data[100:108]])
             data[:8] = b"replaced"
             with suspended(grid):  # a request to the servers would time out now
-                self.assertEqual(client.read_many(usual, SHORT_MS), [data[at:at + length] for at, length in usual])
+                self.assertEqual(client.read_many(usual, SHORT_MS), [data[at : at + length] for at, length in usual])
                 self.assertEqual(client.read_many([(0, 8), (0, 70000)], SHORT_MS), DEADLINE_EXCEEDED)
 
     def test_multi_range_read_is_direct_after_a_restart(self) -> None:
@@ -138,8 +140,14 @@ class DirectReads(unittest.TestCase):
         grid = self.grid(oplog='file = "ops.log"', server="max_connections = 1")
         for name in ("MCOMP_LOCAL", "MCOMP_UNIX"):
             self.addCleanup(os.environ.pop, name, None)
-        for local, unix, remote_only, uses in (("", "", 0, True), ("", "", 1, False), ("no", "", 0, False), ("", "no", 0, False), ("no", "yes", 0, True),
-                                               ("", "yes", 1, True)):
+        for local, unix, remote_only, uses in (
+            ("", "", 0, True),
+            ("", "", 1, False),
+            ("no", "", 0, False),
+            ("", "no", 0, False),
+            ("no", "yes", 0, True),
+            ("", "yes", 1, True),
+        ):
             with self.subTest(local=local, unix=unix, remote_only=remote_only):
                 os.environ.update(MCOMP_LOCAL=local, MCOMP_UNIX=unix)
                 with Client(grid, remote_only=remote_only) as client:
@@ -166,7 +174,11 @@ class DirectReads(unittest.TestCase):
         grid = self.grid()
         with Connection(grid.port(0)) as tcp:
             name, key = [tcp.hello["unix_socket"]], tcp.hello["unix_key"]
-        for first in ({"op": "hello", "protocol_version": 1}, {"op": "hello", "protocol_version": 1, "unix_key": key ^ 2}, {"op": "status"}):
+        for first in (
+            {"op": "hello", "protocol_version": 1},
+            {"op": "hello", "protocol_version": 1, "unix_key": key ^ 2},
+            {"op": "status"},
+        ):
             with Connection(name, hello=False) as stranger:
                 self.assertEqual(stranger.call(**first)["status"], "UNAUTHENTICATED")
                 self.assertEqual(stranger.until_closed(), [])

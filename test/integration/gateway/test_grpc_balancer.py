@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Behind nginx with the manual's configuration, a rolling restart fails no read and loses no job."""
+
 import collections
 import concurrent.futures
 import contextlib
@@ -43,19 +44,28 @@ def balancer(grid, ports, short_timeout=f"{PATIENCE_S}s"):
     directory = pathlib.Path(grid.path("nginx"))
     directory.mkdir()
     with contextlib.closing(Port()) as port:
-        config = re.sub(r"10\.0\.0\.(\d):7100", lambda match: f"127.0.0.1:{ports[int(match[1]) - 1]}", EXAMPLE.read_text())
+        config = re.sub(
+            r"10\.0\.0\.(\d):7100", lambda match: f"127.0.0.1:{ports[int(match[1]) - 1]}", EXAMPLE.read_text()
+        )
         config, listeners = re.subn(r"(?m)^( *listen) 7100", rf"\1 127.0.0.1:{port.number}", config)
-        assert listeners == 1 and "7100" not in re.sub("#.*|127.0.0.1:[0-9]+", "", config), "an address was not replaced"
-        config = re.sub(r"grpc_connect_timeout \w+", f"grpc_connect_timeout {PATIENCE_S}s", config)  # the machine may hang
+        assert listeners == 1 and "7100" not in re.sub("#.*|127.0.0.1:[0-9]+", "", config), (
+            "an address was not replaced"
+        )
+        # the machine may hang
+        config = re.sub(r"grpc_connect_timeout \w+", f"grpc_connect_timeout {PATIENCE_S}s", config)
         config, timeouts = re.subn(r"grpc_read_timeout \d+s", f"grpc_read_timeout {short_timeout}", config)
         assert timeouts == 2, "a timeout was not replaced"
         (directory / "mcomp.conf").write_text(config)
         (directory / "nginx.conf").write_text(MAIN_CONFIG)
-        with subprocess.Popen([NGINX, "-p", directory, "-c", "nginx.conf", "-e", "stderr"], stdin=subprocess.DEVNULL) as nginx:
+        with subprocess.Popen(
+            [NGINX, "-p", directory, "-c", "nginx.conf", "-e", "stderr"], stdin=subprocess.DEVNULL
+        ) as nginx:
+
             def listens():
                 assert nginx.poll() is None, "nginx has exited"
                 with socket.socket() as probe:
                     return probe.connect_ex(("127.0.0.1", port.number)) == 0
+
             try:
                 wait_until(listens, what="nginx to listen")
                 yield port.number
@@ -88,8 +98,13 @@ class Load:
             while not self.stopping.is_set():
                 step()
                 self.progress[name] += 1
-        steps = {f"read {address}": lambda address=address: self.read("Read", api.ReadResponse(data=b"%d" % address), address=address,
-                                                                      length=len(str(address))) for address in ADDRESSES}
+
+        steps = {
+            f"read {address}": lambda address=address: self.read(
+                "Read", api.ReadResponse(data=b"%d" % address), address=address, length=len(str(address))
+            )
+            for address in ADDRESSES
+        }
         steps["get"] = lambda: self.read("Get", api.GetResponse(), dictionary="settings", key="size")
         steps |= {"produce": self.produce, "work 1": self.work, "work 2": self.work}
         with concurrent.futures.ThreadPoolExecutor(len(steps)) as pool:
@@ -104,7 +119,12 @@ class Load:
     def wait_for_progress(self):
         """Waits until each thread has made some more calls, so that those in flight have ended."""
         before = dict(self.progress)
-        wait_until(lambda: all(thread.done() or self.progress[name] > before.get(name, 0) + 6 for name, thread in self.threads.items()), what="more calls")
+        wait_until(
+            lambda: all(
+                thread.done() or self.progress[name] > before.get(name, 0) + 6 for name, thread in self.threads.items()
+            ),
+            what="more calls",
+        )
 
     def read(self, method, expected, **fields):
         try:
@@ -144,6 +164,7 @@ class RollingRestart(unittest.TestCase):
             self.assertEqual(daemon.wait(), 0)
             if time.monotonic() - start >= DRAIN_S:
                 slow_stops.append(start)
+
         with balancer(grid, [grid.port(node) for node in range(3)]) as port, Client(grid, port=port) as client:
             load = Load(client)
             with load.running():
@@ -152,39 +173,53 @@ class RollingRestart(unittest.TestCase):
                     restart(node, stop)
                     load.wait_for_progress()
             # Only if the machine was so slow that a stop took all of that time may the gateway have given up on a read.
-            self.assertEqual([error for when, error in load.failed_reads
-                              if not ("shut down" in error.details() and any(start < when for start in slow_stops))], [])
+            self.assertEqual(
+                [
+                    error
+                    for when, error in load.failed_reads
+                    if not ("shut down" in error.details() and any(start < when for start in slow_stops))
+                ],
+                [],
+            )
 
             def is_drained():
                 while load.work():
                     pass
                 return not client.ListJobs(queue="mails").jobs
+
             wait_until(is_drained, what="all jobs to be finished")
             self.assertEqual(load.acknowledged - load.worked, set())
             self.assertEqual(len(load.finished), len(set(load.finished)))
 
     def test_one_copy(self):
         """The other gateways hold the calls for a node's data until it is back."""
+
         def restart(node, stop):
             stop(grid.servers[node])
             grid.restart(node)
+
         with Grid(nodes=3, segment_size="16MiB", tls=False) as grid:
             self.check(grid, restart)
 
     def test_two_copies(self):
         """Each process hands its node over before it stops."""
+
         def restart(node, stop):
             for side in HOME, SECOND:
                 stop(grid.processes[node, side])
                 grid.start_processes((node, side))
                 grid.wait_for_two_copies()
+
         with ReplicatedGrid(segment_size="16MiB", tls=False) as grid:
             self.check(grid, restart)
 
     def test_reads_avoid_a_node_that_hangs_and_wait_for_one_that_restarts(self):
         """Both hold however many attempts time out, since the last ones have no short timeout."""
         with Grid(nodes=3, segment_size="16MiB", tls=False) as grid:
-            with balancer(grid, [grid.port(node) for node in range(3)], "100ms") as port, Client(grid, port=port) as client:
+            with (
+                balancer(grid, [grid.port(node) for node in range(3)], "100ms") as port,
+                Client(grid, port=port) as client,
+            ):
                 client.Write(address=ADDRESSES[1], data=b"x")
                 grid.servers[0].kill(signal.SIGSTOP)
                 try:

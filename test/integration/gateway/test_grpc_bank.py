@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A bank that uses only gRPC stays exact while its gateways and servers are killed, because each transfer has an idempotency key."""
+"""A bank that uses only gRPC stays exact while its gateways and servers are killed, because each transfer has an
+idempotency key."""
+
 import contextlib
 import os
 import random
@@ -55,14 +57,18 @@ class Gateways:
             with self.lock:
                 client = self.clients[last] = self.clients.get(last) or Client(self.grid, port=last)
             try:
-                # Client waits for the connection. grpcio makes progress with a TLS handshake only while some call waits.
-                return [getattr(client, method)(timeout=min(FIRST_ATTEMPT_S << len(errors), LONGEST_ATTEMPT_S), **fields)]
+                # Client waits for the connection. grpcio makes progress with a TLS handshake only while some call
+                # waits.
+                return [
+                    getattr(client, method)(timeout=min(FIRST_ATTEMPT_S << len(errors), LONGEST_ATTEMPT_S), **fields)
+                ]
             except grpc.RpcError as error:
                 if error.code() not in TRANSIENT:
                     raise
                 self.retries += 1
                 errors.append(f"port {last}: {error.code().name}: {error.details()}")
                 return None
+
         try:
             return wait_until(attempt, what=f"an answer to {method}")[0]
         except AssertionError as error:
@@ -91,9 +97,15 @@ class Teller(threading.Thread):
     def transfer(self):
         source, target = self.plan.sample(range(ACCOUNTS), 2)
         amount = self.plan.randrange(1, 1 << 30)
-        conditions = [self.read_condition(source)] if self.plan.random() < .3 else []  # The retry of a committed transfer fails this condition.
+        # The retry of a committed transfer fails this condition.
+        conditions = [self.read_condition(source)] if self.plan.random() < 0.3 else []
         key = api.IdempotencyKey(dictionary="outcomes", key=f"{self.number}-{self.transfers}", ttl_ms=86400_000)
-        response = self.bank.gateways.call(self.routes, "Transact", operations=[*conditions, add(source, -amount), add(target, amount)], idempotency_key=key)
+        response = self.bank.gateways.call(
+            self.routes,
+            "Transact",
+            operations=[*conditions, add(source, -amount), add(target, amount)],
+            idempotency_key=key,
+        )
         if response.committed:
             self.balances[source] -= amount
             self.balances[target] += amount
@@ -118,9 +130,21 @@ class Bank:
         self.gateways, self.rng, self.closing = Gateways(grid), random.Random(SEED), False
         self.tellers = [Teller(self, number) for number in range(TELLERS)]
         for name in ("accounts", "outcomes") if spread else ():
-            self.gateways.call(self.rng, "CreateResource", name=name, size_bytes=3 << 20, dictionary=api.DictionaryOptions(node_count=3))
+            self.gateways.call(
+                self.rng,
+                "CreateResource",
+                name=name,
+                size_bytes=3 << 20,
+                dictionary=api.DictionaryOptions(node_count=3),
+            )
         for node in range(REGIONS):
-            self.gateways.call(self.rng, "CreateResource", name=f"vault-{KEYS + node}", size_bytes=8, region=api.RegionOptions(node=node))
+            self.gateways.call(
+                self.rng,
+                "CreateResource",
+                name=f"vault-{KEYS + node}",
+                size_bytes=8,
+                region=api.RegionOptions(node=node),
+            )
 
     def __enter__(self):
         for teller in self.tellers:
@@ -147,8 +171,12 @@ class Bank:
 
     def audit(self):
         """Reads all balances at one instant, checks their sum, and returns them."""
-        results = self.gateways.call(self.rng, "Transact", operations=[add(account, 0) for account in range(ACCOUNTS)]).results
-        balances = [result.increment.value.integer for result in results[:KEYS]] + [result.fetch_add.previous for result in results[KEYS:]]
+        results = self.gateways.call(
+            self.rng, "Transact", operations=[add(account, 0) for account in range(ACCOUNTS)]
+        ).results
+        balances = [result.increment.value.integer for result in results[:KEYS]] + [
+            result.fetch_add.previous for result in results[KEYS:]
+        ]
         if len(balances) != ACCOUNTS or sum(balances) != 0:
             raise AssertionError(f"the balances add up to {sum(balances)}: {balances}")
         return balances
@@ -158,9 +186,17 @@ class Bank:
             teller.join(2 * PATIENCE_S)
             if teller.is_alive():
                 raise AssertionError(f"teller {teller.number} does not stop")
-        print(*(f"{counter}={self.total(counter)}" for counter in ("transfers", "refused", "duplicates")), f"retries={self.gateways.retries}", flush=True)
+        print(
+            *(f"{counter}={self.total(counter)}" for counter in ("transfers", "refused", "duplicates")),
+            f"retries={self.gateways.retries}",
+            flush=True,
+        )
         expected = [sum(balances) for balances in zip(*(teller.balances for teller in self.tellers))]
-        wrong = {account: found - wanted for account, (found, wanted) in enumerate(zip(self.audit(), expected)) if found != wanted}
+        wrong = {
+            account: found - wanted
+            for account, (found, wanted) in enumerate(zip(self.audit(), expected))
+            if found != wanted
+        }
         if wrong:
             raise AssertionError(f"these accounts differ from the transfers that were reported as committed: {wrong}")
 
@@ -169,8 +205,10 @@ class Kills(unittest.TestCase):
     def test_bank_is_exact_while_nodes_are_killed(self):
         rng = random.Random(SEED)
         with Grid(nodes=4, segment_size="16MiB") as grid, Bank(grid) as bank:
+
             def run_round():
-                """A kill at a random instant seldom loses a response. So calls first pile up behind a paused node, and go on when their gateway hangs."""
+                """A kill at a random instant seldom loses a response. So calls first pile up behind a paused node, and
+                go on when their gateway hangs."""
                 paused, killed = rng.sample(range(grid.nodes), 2)
                 grid.servers[paused].kill(signal.SIGSTOP)
                 idle(rng.random() / 10)
@@ -198,16 +236,24 @@ class Topology(unittest.TestCase):
                 counted += 1
                 key = api.IdempotencyKey(dictionary="outcomes", key=str(counted))
                 operations = [add(KEYS + node, 1) for node in range(REGIONS)]
-                self.assertTrue(gateways.call(rng, "Transact", port, operations=operations, idempotency_key=key).committed)
+                self.assertTrue(
+                    gateways.call(rng, "Transact", port, operations=operations, idempotency_key=key).committed
+                )
                 for node in range(REGIONS):
-                    self.assertEqual(gateways.call(rng, "Read", port, region=f"vault-{KEYS + node}", length=8).data, struct.pack("<q", counted))
+                    self.assertEqual(
+                        gateways.call(rng, "Read", port, region=f"vault-{KEYS + node}", length=8).data,
+                        struct.pack("<q", counted),
+                    )
 
         def find_primary():
             """Asks the primary last, since it drops a backup that stalls, and that one could not take over."""
             side = grid.primary(1)
             return grid.status(1, side).get("copies") == 2 and (1, side)
 
-        with ReplicatedGrid(segment_size="16MiB") as grid, contextlib.closing(Bank(grid, spread=False).gateways) as gateways:
+        with (
+            ReplicatedGrid(segment_size="16MiB") as grid,
+            contextlib.closing(Bank(grid, spread=False).gateways) as gateways,
+        ):
             add_through_each_gateway()
             primary = wait_until(find_primary, what="a primary with a backup")
             grid.kill_process(*primary)
@@ -215,7 +261,9 @@ class Topology(unittest.TestCase):
             grid.start_processes(primary)
             added = grid.add_node()
             add_through_each_gateway()
-            gateways.call(rng, "CreateResource", grid.port(added), name="late", size_bytes=8, region=api.RegionOptions(node=added))
+            gateways.call(
+                rng, "CreateResource", grid.port(added), name="late", size_bytes=8, region=api.RegionOptions(node=added)
+            )
             gateways.call(rng, "Write", grid.port(added), region="late", data=b"new node")
             for port in gateways.ports():
                 self.assertEqual(gateways.call(rng, "Read", port, region="late", length=8).data, b"new node")
@@ -242,7 +290,11 @@ class Long(unittest.TestCase):
 
     def test_bank_is_exact_while_the_grid_grows_and_migrates(self):
         for kind in ("memory", "copies"):
-            with self.subTest(kind), open_grid(kind, SEED) as grid, Growth(grid, ["accounts", "outcomes"], rounds=9, seed=SEED) as growth:
+            with (
+                self.subTest(kind),
+                open_grid(kind, SEED) as grid,
+                Growth(grid, ["accounts", "outcomes"], rounds=9, seed=SEED) as growth,
+            ):
                 with Bank(grid, spread=False) as bank:
                     while not growth.is_done():
                         bank.wait_for_transfers()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The gRPC methods on dictionaries and rate limiters."""
+
 import base64
 import collections
 import json
@@ -44,7 +45,9 @@ def scan(clients, dictionary, **fields):
 def put_all(client, dictionary, keys, value):
     keys = list(keys)
     for start in range(0, len(keys), 50):
-        for call in [client.start("Put", dictionary=dictionary, key=key, value=value) for key in keys[start:start + 50]]:
+        for call in [
+            client.start("Put", dictionary=dictionary, key=key, value=value) for key in keys[start : start + 50]
+        ]:
             assert call.result().stored
 
 
@@ -70,8 +73,16 @@ class Model(SharedGridCase):
 
     def choose_value(self):
         data = self.random.randbytes(self.random.choice((0, 10, 10, 5000, 70000)))
-        return self.random.choice((api.Value(data=data), api.Value(text=data.hex()), api.Value(json='{"a": [1]}'), api.Value(real=self.random.random()),
-                                   api.Value(integer=self.random.choice((0, -5, 2**63 - 1, -2**63))), ONE))
+        return self.random.choice(
+            (
+                api.Value(data=data),
+                api.Value(text=data.hex()),
+                api.Value(json='{"a": [1]}'),
+                api.Value(real=self.random.random()),
+                api.Value(integer=self.random.choice((0, -5, 2**63 - 1, -(2**63)))),
+                ONE,
+            )
+        )
 
     def choose_version(self, old):
         return self.random.choice((0, 1, old.version if old else 0, old.version if old else 2))
@@ -80,13 +91,15 @@ class Model(SharedGridCase):
         return self.random.choice((0, LONG_TTL_MS))
 
     def flip(self):
-        return self.random.random() < .5
+        return self.random.random() < 0.5
 
     def assert_entry(self, entry, key, omit_value=False):
         stored = self.model[key]
         self.assertEqual((key_of(entry), bool(entry.binary_key)), (key, key == b"\xff\xfe"))
         self.assertEqual(entry.value if entry.HasField("value") else None, None if omit_value else stored.value)
-        self.assertEqual((entry.ttl_ms > LONG_TTL_MS - HOUR_MS, entry.ttl_ms == 0), (stored.expires, not stored.expires))
+        self.assertEqual(
+            (entry.ttl_ms > LONG_TTL_MS - HOUR_MS, entry.ttl_ms == 0), (stored.expires, not stored.expires)
+        )
         self.assertEqual(entry.version, stored.version)
 
     def assert_response_entry(self, response, key, omit_value):
@@ -103,10 +116,24 @@ class Model(SharedGridCase):
         self.assert_response_entry(client.Get(omit_value=omit_value, **names), key, omit_value)
 
     def do_put(self, client, key, old, names):
-        version, value, ttl_ms, keep_ttl, return_previous = self.choose_version(old), self.choose_value(), self.choose_ttl(), self.flip(), self.flip()
-        condition, holds = self.random.choice((({}, True), ({"if_absent": True}, not old), ({"if_present": True}, bool(old)),
-                                               ({"if_version": version}, version == (old.version if old else 0))))
-        response = client.Put(value=value, ttl_ms=ttl_ms, keep_ttl=keep_ttl, return_previous=return_previous, **condition, **names)
+        version, value, ttl_ms, keep_ttl, return_previous = (
+            self.choose_version(old),
+            self.choose_value(),
+            self.choose_ttl(),
+            self.flip(),
+            self.flip(),
+        )
+        condition, holds = self.random.choice(
+            (
+                ({}, True),
+                ({"if_absent": True}, not old),
+                ({"if_present": True}, bool(old)),
+                ({"if_version": version}, version == (old.version if old else 0)),
+            )
+        )
+        response = client.Put(
+            value=value, ttl_ms=ttl_ms, keep_ttl=keep_ttl, return_previous=return_previous, **condition, **names
+        )
         previous = old.value if old and holds and return_previous else None
         self.assertEqual(response, api.PutResponse(stored=holds, version=response.version * holds, previous=previous))
         if holds:
@@ -116,24 +143,28 @@ class Model(SharedGridCase):
         condition, return_previous = self.random.choice(({}, {"if_version": self.choose_version(old)})), self.flip()
         deleted = bool(old) and condition.get("if_version", old.version) == old.version
         response = client.Delete(return_previous=return_previous, **condition, **names)
-        self.assertEqual(response, api.DeleteResponse(deleted=deleted, previous=old.value if deleted and return_previous else None))
+        self.assertEqual(
+            response, api.DeleteResponse(deleted=deleted, previous=old.value if deleted and return_previous else None)
+        )
         if deleted:
             del self.model[key]
 
     def do_increment(self, client, key, old, names):
-        kind, delta = self.random.choice((("integer", 3), ("integer", -2), ("integer", 0), ("real", .25)))
+        kind, delta = self.random.choice((("integer", 3), ("integer", -2), ("integer", 0), ("real", 0.25)))
         fields = {kind: delta, "initial_ttl_ms": self.choose_ttl(), "if_present": self.flip(), **names}
         total = delta + (getattr(old.value, kind) if old else 0)
         if old and old.value.WhichOneof("kind") != kind:
             self.assert_refused(Status.FAILED_PRECONDITION, f"not an? {kind}", client.Increment, **fields)
-        elif not -2**63 <= total < 2**63:
+        elif not -(2**63) <= total < 2**63:
             self.assert_refused(Status.OUT_OF_RANGE, "64 bits", client.Increment, **fields)
         elif not old and fields["if_present"]:
             self.assertFalse(client.Increment(**fields).HasField("value"))
         else:
             value = api.Value(**{kind: total})
             self.assertEqual(client.Increment(**fields).value, value)
-            self.store(key, value, client.Get(**names).entry.version, old.expires if old else fields["initial_ttl_ms"] > 0)
+            self.store(
+                key, value, client.Get(**names).entry.version, old.expires if old else fields["initial_ttl_ms"] > 0
+            )
 
     def do_set_ttl(self, client, key, old, names):
         ttl_ms, omit_value = self.choose_ttl(), self.flip()
@@ -142,7 +173,7 @@ class Model(SharedGridCase):
         self.assert_response_entry(client.SetTtl(ttl_ms=ttl_ms, omit_value=omit_value, **names), key, omit_value)
 
     def do_scan(self, client, key, old, names):
-        prefix, omit_value = key[:self.random.randrange(3)], self.flip()
+        prefix, omit_value = key[: self.random.randrange(3)], self.flip()
         entries = scan(self.clients, "model", binary_prefix=prefix, omit_value=omit_value)
         self.assertCountEqual(map(key_of, entries), [key for key in self.model if key.startswith(prefix)])
         for entry in entries:
@@ -162,11 +193,22 @@ class Model(SharedGridCase):
 
     def test_random_calls(self):
         self.random, self.model, self.last_versions = random.Random(SEED), {}, collections.Counter()
-        weights = {self.do_get: 30, self.do_put: 60, self.do_delete: 20, self.do_increment: 30, self.do_set_ttl: 15, self.do_scan: 6, self.do_clear: 2,
-                   self.do_drop: 1}
+        weights = {
+            self.do_get: 30,
+            self.do_put: 60,
+            self.do_delete: 20,
+            self.do_increment: 30,
+            self.do_set_ttl: 15,
+            self.do_scan: 6,
+            self.do_clear: 2,
+            self.do_drop: 1,
+        }
         for number in range(case.scale(8000, 1500)):
             key, (action,) = self.random.choice(self.KEYS), self.random.choices(list(weights), list(weights.values()))
-            names = {"dictionary": "model", **({"key": key.decode()} if key != b"\xff\xfe" and self.flip() else {"binary_key": key})}
+            names = {
+                "dictionary": "model",
+                **({"key": key.decode()} if key != b"\xff\xfe" and self.flip() else {"binary_key": key}),
+            }
             try:
                 action(self.random.choice(self.clients), key, self.model.get(key), names)
             except Exception as error:
@@ -185,16 +227,25 @@ class Dictionaries(SharedGridCase):
         self.assertEqual(client.Put(value=ONE, if_present=True, **names), api.PutResponse())
         self.assertEqual(client.Put(value=ONE, if_version=7, **names), api.PutResponse())
         self.assertEqual(client.Increment(integer=1, if_present=True, **names), api.IncrementResponse())
-        self.assertEqual(client.RateLimit(limit=5, period_ms=1000, peek=True, **names), api.RateLimitResponse(allowed=True, remaining=5))
+        self.assertEqual(
+            client.RateLimit(limit=5, period_ms=1000, peek=True, **names),
+            api.RateLimitResponse(allowed=True, remaining=5),
+        )
         self.assertNotIn("dict/missing", region_names(self.grid))
         self.grid.mcomp("dict", "put", "missing", "k", "now")
         self.assertEqual(client.Get(**names).entry.value.text, "now")
 
     def test_reads_do_not_recreate_a_dropped_dictionary(self):
         names = {"dictionary": "dropped", "key": "k"}
-        for read, empty in ((lambda: self.client.Get(**names), api.GetResponse()), (lambda: self.client.Scan(dictionary="dropped"), api.ScanResponse()),
-                            (lambda: self.client.Clear(dictionary="dropped"), api.ClearResponse()),
-                            (lambda: self.client.RateLimit(limit=2, period_ms=1, peek=True, **names), api.RateLimitResponse(allowed=True, remaining=2))):
+        for read, empty in (
+            (lambda: self.client.Get(**names), api.GetResponse()),
+            (lambda: self.client.Scan(dictionary="dropped"), api.ScanResponse()),
+            (lambda: self.client.Clear(dictionary="dropped"), api.ClearResponse()),
+            (
+                lambda: self.client.RateLimit(limit=2, period_ms=1, peek=True, **names),
+                api.RateLimitResponse(allowed=True, remaining=2),
+            ),
+        ):
             self.assertTrue(self.client.Put(value=ONE, if_absent=True, **names).stored)
             self.grid.mcomp("region", "drop", "dict/dropped")
             self.assertEqual(read(), empty)
@@ -203,17 +254,29 @@ class Dictionaries(SharedGridCase):
     def test_invalid_requests_create_nothing(self):
         names, limiter = {"dictionary": "invalid", "key": "k"}, {"limit": 2, "period_ms": 1}
         for method, text, fields in (
-                ("Get", "no key", {"key": ""}), ("Get", "1025 bytes", {"key": "k" * 1025}), ("Delete", "both set", {"binary_key": b"k"}),
-                ("Put", "value is required", {}), ("Put", "value is required", {"value": api.Value()}),
-                ("Put", "not valid JSON", {"value": api.Value(json="{")}),
-                ("Put", "1048577 bytes", {"value": api.Value(data=bytes(MIB + 1))}), ("Put", "^ttl_ms", {"value": ONE, "ttl_ms": 2**62}),
-                ("Put", "name", {"value": ONE, "dictionary": ""}), ("Put", "name", {"value": ONE, "dictionary": "invalid\0x"}),
-                ("SetTtl", "^ttl_ms", {"ttl_ms": 2**62}), ("Increment", "no delta", {}), ("Increment", "^initial_ttl_ms", {"real": 1, "initial_ttl_ms": 2**62}),
-                ("RateLimit", "^limit", {"period_ms": 1}), ("RateLimit", "^period_ms", {"limit": 1}), ("RateLimit", "^permits", {"permits": 3, **limiter}),
-                ("RateLimit", "^permits", {"permits": 3, "peek": True, **limiter})):
+            ("Get", "no key", {"key": ""}),
+            ("Get", "1025 bytes", {"key": "k" * 1025}),
+            ("Delete", "both set", {"binary_key": b"k"}),
+            ("Put", "value is required", {}),
+            ("Put", "value is required", {"value": api.Value()}),
+            ("Put", "not valid JSON", {"value": api.Value(json="{")}),
+            ("Put", "1048577 bytes", {"value": api.Value(data=bytes(MIB + 1))}),
+            ("Put", "^ttl_ms", {"value": ONE, "ttl_ms": 2**62}),
+            ("Put", "name", {"value": ONE, "dictionary": ""}),
+            ("Put", "name", {"value": ONE, "dictionary": "invalid\0x"}),
+            ("SetTtl", "^ttl_ms", {"ttl_ms": 2**62}),
+            ("Increment", "no delta", {}),
+            ("Increment", "^initial_ttl_ms", {"real": 1, "initial_ttl_ms": 2**62}),
+            ("RateLimit", "^limit", {"period_ms": 1}),
+            ("RateLimit", "^period_ms", {"limit": 1}),
+            ("RateLimit", "^permits", {"permits": 3, **limiter}),
+            ("RateLimit", "^permits", {"permits": 3, "peek": True, **limiter}),
+        ):
             with self.subTest(method=method, text=text):
                 self.assert_refused(Status.INVALID_ARGUMENT, text, getattr(self.client, method), **{**names, **fields})
-        self.assert_refused(Status.INVALID_ARGUMENT, "both set", self.client.Scan, dictionary="invalid", prefix="a", binary_prefix=b"a")
+        self.assert_refused(
+            Status.INVALID_ARGUMENT, "both set", self.client.Scan, dictionary="invalid", prefix="a", binary_prefix=b"a"
+        )
         self.assertNotIn("dict/invalid", region_names(self.grid))
 
     def test_a_condition_that_is_false_is_none(self):
@@ -224,13 +287,17 @@ class Dictionaries(SharedGridCase):
 
     def test_an_overflow_is_out_of_range(self):
         self.client.Increment(dictionary="overflow", key="k", integer=2**63 - 1)
-        self.assert_refused(Status.OUT_OF_RANGE, "64 bits", self.client.Increment, dictionary="overflow", key="k", integer=1)
+        self.assert_refused(
+            Status.OUT_OF_RANGE, "64 bits", self.client.Increment, dictionary="overflow", key="k", integer=1
+        )
 
     def test_values_of_one_mib(self):
         first, second = (api.Value(data=random.Random(seed).randbytes(MIB)) for seed in (1, 2))
         names = {"dictionary": "long", "key": "k" * 1024}
         version = self.client.Put(value=first, **names).version
-        self.assertTrue(self.client.Put(value=second, if_version=version, return_previous=True, **names).previous == first)
+        self.assertTrue(
+            self.client.Put(value=second, if_version=version, return_previous=True, **names).previous == first
+        )
         self.assertTrue(self.clients[1].Get(**names).entry.value == second)
         self.assertTrue(self.client.SetTtl(ttl_ms=HOUR_MS, **names).entry.value == second)
         put_all(self.client, "long", "abcd", second)
@@ -246,8 +313,12 @@ class Dictionaries(SharedGridCase):
         client = self.clients[1 - node]
         self.grid.servers[node].kill(signal.SIGSTOP)
         try:
-            calls = [client.start("Put", value=api.Value(integer=number), return_previous=True, **names) for number in range(1, 151)]
-            self.assert_refused(Status.INVALID_ARGUMENT, "no key", client.Get)  # Now the gateway has started the earlier calls.
+            calls = [
+                client.start("Put", value=api.Value(integer=number), return_previous=True, **names)
+                for number in range(1, 151)
+            ]
+            # Now the gateway has started the earlier calls.
+            self.assert_refused(Status.INVALID_ARGUMENT, "no key", client.Get)
         finally:
             self.grid.servers[node].kill(signal.SIGCONT)
         seen = [call.result().previous.integer for call in calls] + [client.Get(**names).entry.value.integer]
@@ -266,25 +337,51 @@ class Dictionaries(SharedGridCase):
 
     def test_rate_limits(self):
         for strict in (False, True):
-            fields = {"dictionary": "limits", "key": f"{strict}", "limit": 5, "period_ms": LONG_TTL_MS, "strict": strict}
+            fields = {
+                "dictionary": "limits",
+                "key": f"{strict}",
+                "limit": 5,
+                "period_ms": LONG_TTL_MS,
+                "strict": strict,
+            }
             self.assertEqual(self.client.RateLimit(**fields), api.RateLimitResponse(allowed=True, remaining=4))
-            self.assertEqual(self.clients[1].RateLimit(permits=3, peek=True, **fields), api.RateLimitResponse(allowed=True, remaining=4))
-            self.assertEqual(self.clients[1].RateLimit(permits=3, **fields), api.RateLimitResponse(allowed=True, remaining=1))
+            self.assertEqual(
+                self.clients[1].RateLimit(permits=3, peek=True, **fields),
+                api.RateLimitResponse(allowed=True, remaining=4),
+            )
+            self.assertEqual(
+                self.clients[1].RateLimit(permits=3, **fields), api.RateLimitResponse(allowed=True, remaining=1)
+            )
             for peek in (False, True):
                 denied = self.client.RateLimit(permits=2, peek=peek, **fields)
                 self.assertEqual((denied.allowed, denied.remaining), (False, 1))
                 self.assertAlmostEqual(denied.retry_after_ms, LONG_TTL_MS if strict else LONG_TTL_MS / 5, delta=HOUR_MS)
-            self.assertEqual(self.client.Get(dictionary="limits", key=f"{strict}").entry.value.WhichOneof("kind"), "integer")
-            self.assert_refused(Status.FAILED_PRECONDITION, "holds a rate limiter", self.client.Increment, dictionary="limits", key=f"{strict}", integer=1)
+            self.assertEqual(
+                self.client.Get(dictionary="limits", key=f"{strict}").entry.value.WhichOneof("kind"), "integer"
+            )
+            self.assert_refused(
+                Status.FAILED_PRECONDITION,
+                "holds a rate limiter",
+                self.client.Increment,
+                dictionary="limits",
+                key=f"{strict}",
+                integer=1,
+            )
             self.client.Delete(dictionary="limits", key=f"{strict}")
             self.assertEqual(self.client.RateLimit(permits=5, **fields), api.RateLimitResponse(allowed=True))
             self.client.Put(dictionary="limits", key=f"{strict}", value=ONE)
-            self.assert_refused(Status.FAILED_PRECONDITION, "not a rate limiter", self.client.RateLimit, peek=strict, **fields)
+            self.assert_refused(
+                Status.FAILED_PRECONDITION, "not a rate limiter", self.client.RateLimit, peek=strict, **fields
+            )
 
     def test_the_python_library_sees_the_same_keys_and_values(self):
-        pairs = [("a\0b", {"key": "a\0b"}, b"\0\xff", api.Value(data=b"\0\xff")), (b"\xff", {"binary_key": b"\xff"}, "\u00e4\0", api.Value(text="\u00e4\0")),
-                 ("i", {"key": "i"}, -2**63, api.Value(integer=-2**63)), ("r", {"key": "r"}, 1.5, api.Value(real=1.5)),
-                 ("j", {"key": "j"}, [1], api.Value(json="[1]"))]
+        pairs = [
+            ("a\0b", {"key": "a\0b"}, b"\0\xff", api.Value(data=b"\0\xff")),
+            (b"\xff", {"binary_key": b"\xff"}, "\u00e4\0", api.Value(text="\u00e4\0")),
+            ("i", {"key": "i"}, -(2**63), api.Value(integer=-(2**63))),
+            ("r", {"key": "r"}, 1.5, api.Value(real=1.5)),
+            ("j", {"key": "j"}, [1], api.Value(json="[1]")),
+        ]
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as native:
             for key, field, value, message in pairs:
                 native.dict("from-python")[key] = value
@@ -294,10 +391,16 @@ class Dictionaries(SharedGridCase):
 
     def test_the_command_sees_the_same_entries(self):
         version = self.client.Put(dictionary="command", key="k", value=api.Value(text="first")).version
-        self.assertEqual(self.grid.mcomp("dict", "entry", "command", "k").stdout.split(), [b"%d" % version, b"never", b"first"])
-        self.grid.mcomp("dict", "put", "command", "k", "41", "--type", "integer", "--if-version", version, "--expire", "100h")
+        self.assertEqual(
+            self.grid.mcomp("dict", "entry", "command", "k").stdout.split(), [b"%d" % version, b"never", b"first"]
+        )
+        self.grid.mcomp(
+            "dict", "put", "command", "k", "41", "--type", "integer", "--if-version", version, "--expire", "100h"
+        )
         self.assertEqual(self.client.Increment(dictionary="command", key="k", integer=1).value.integer, 42)
-        self.assertAlmostEqual(self.client.Get(dictionary="command", key="k").entry.ttl_ms, 100 * HOUR_MS, delta=HOUR_MS)
+        self.assertAlmostEqual(
+            self.client.Get(dictionary="command", key="k").entry.ttl_ms, 100 * HOUR_MS, delta=HOUR_MS
+        )
 
     def test_stored_text_that_is_not_utf8_is_returned_as_data(self):
         line = {"key": "k", "type": "text", "base64": base64.b64encode(b"a\xff").decode()}
@@ -311,15 +414,23 @@ class Dictionaries(SharedGridCase):
         token = self.client.Scan(dictionary="pages", prefix="k").next_page_token
         header, _, position = token.partition(".")
         good = {"dictionary": "pages", "prefix": "k", "page_token": token}
-        for bad in ({"dictionary": "other"}, {"prefix": ""}, {"page_token": "?"}, {"page_token": token[:-1]}, {"page_token": token + "."},
-                    {"page_token": position}, {"page_token": header + f".{position}" * 600}):
+        for bad in (
+            {"dictionary": "other"},
+            {"prefix": ""},
+            {"page_token": "?"},
+            {"page_token": token[:-1]},
+            {"page_token": token + "."},
+            {"page_token": position},
+            {"page_token": header + f".{position}" * 600},
+        ):
             self.assert_refused(Status.INVALID_ARGUMENT, "^page_token", self.client.Scan, **{**good, **bad})
         self.assertEqual(self.clients[1].Scan(**good).entries, self.client.Scan(**good).entries)
         self.assertEqual(self.client.Scan(dictionary="pages", prefix="k" * 1025), api.ScanResponse())
 
         self.grid.mcomp("region", "drop", "dict/pages")
         put_all(self.client, "pages", keys, value)
-        self.assertCountEqual([entry.key for entry in scan(self.clients, "pages")], keys)  # The second gateway still has the old location.
+        # The second gateway still has the old location.
+        self.assertCountEqual([entry.key for entry in scan(self.clients, "pages")], keys)
         self.assert_refused(Status.ABORTED, "replaced", self.client.Scan, **good)
         self.grid.mcomp("region", "drop", "dict/pages")
         self.assert_refused(Status.ABORTED, "dropped during the scan", self.client.Scan, **good)
@@ -332,7 +443,7 @@ class Growth(GatewayCase):
         clients = [self.enterContext(Client(grid, node)) for node in range(3)]
         keys, ballast = [f"key{number}" for number in range(300)], api.Value(data=bytes(3000))
         put_all(clients[0], "growing", keys, api.Value(data=bytes(1000)))
-        first_part, = parts_of(grid, "growing")
+        (first_part,) = parts_of(grid, "growing")
         seen, most_ranges = collections.Counter(), 0
         for number, page in enumerate(scan_pages(clients, "growing")):
             seen.update(entry.key for entry in page.entries)
@@ -358,6 +469,7 @@ class Growth(GatewayCase):
             while True:
                 client.Put(dictionary="full", key=str(len(stored)), value=value)
                 stored.append(str(len(stored)))
+
         self.assert_refused(Status.RESOURCE_EXHAUSTED, "cannot grow", fill)
         self.assertGreater(len(stored), 20)
         self.assertCountEqual([entry.key for entry in scan([client], "full", omit_value=True)], stored)
@@ -378,11 +490,14 @@ class Rights(GatewayCase):
 
 class Outcomes(GatewayCase):
     def fail_calls(self, grid):
-        """Calls a dictionary with a part on a live, a dead and a stopped node. Returns each call's status, and whether it was reported as not applied."""
+        """Calls a dictionary with a part on a live, a dead and a stopped node. Returns each call's status, and whether
+        it was reported as not applied."""
         grid.mcomp("dict", "create", "spread", "--nodes", "all")
         parts = sorted(parts_of(grid, "spread"), key=lambda part: part.name.replace("/", "-0/"))
         live, dead, stopped = (part.address // grid.segment_size for part in parts)
-        keys = [next(key for key in map(str, range(100)) if zlib.crc32(key.encode()) * 3 >> 32 == part) for part in range(3)]
+        keys = [
+            next(key for key in map(str, range(100)) if zlib.crc32(key.encode()) * 3 >> 32 == part) for part in range(3)
+        ]
         with Client(grid, live) as client:
             put_all(client, "spread", keys, ONE)
             grid.kill(dead)
@@ -393,7 +508,9 @@ class Outcomes(GatewayCase):
                 calls = [client.start("Put", dictionary="spread", key=key, value=ONE, timeout=None) for key in keys[1:]]
                 calls.append(client.start("Get", dictionary="spread", key=keys[2], timeout=None))
                 calls.append(client.start("Clear", dictionary="spread", timeout=None))
-                return [(error.code(), is_not_applied(error)) for error in (call.exception(PATIENCE_S) for call in calls)]
+                return [
+                    (error.code(), is_not_applied(error)) for error in (call.exception(PATIENCE_S) for call in calls)
+                ]
             finally:
                 grid.servers[stopped].kill(signal.SIGCONT)
 
@@ -405,7 +522,9 @@ class Outcomes(GatewayCase):
                 break
         self.assertEqual(unsent_put, (Status.UNAVAILABLE, True))
         self.assertTrue(get[1])
-        self.assertLessEqual({unanswered_put, partial_clear}, {(Status.UNKNOWN, False), (Status.DEADLINE_EXCEEDED, False)})
+        self.assertLessEqual(
+            {unanswered_put, partial_clear}, {(Status.UNKNOWN, False), (Status.DEADLINE_EXCEEDED, False)}
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The job methods of the gRPC API."""
+
 import base64
 import collections
 import contextlib
@@ -41,17 +42,21 @@ def late_on(*statuses):
 
 
 def with_queue_id_of(old, new):
-    """Returns the token of job `new`, as if it were in the queue of job `old`. The leases of two queues match like this only by chance."""
+    """Returns the token of job `new`, as if it were in the queue of job `old`. The leases of two queues match like this
+    only by chance."""
+
     def split(job):
         body = base64.urlsafe_b64decode(job.job_token + "==")[:-4]
         end = re.compile(b"[\0-\x7f]").search(body, 2 + len(job.queue)).end()  # of the first varint after the name
         return body[:end], body[end:]
+
     body = split(old)[0] + split(new)[1]
     return base64.urlsafe_b64encode(body + crc32c(body).to_bytes(4, "little")).rstrip(b"=").decode()
 
 
 class JobsCase(GatewayCase):
     """Two nodes, with the directory on node 1. self.client calls node 1, and self.other calls node 0."""
+
     segment_size = "64MiB"
 
     @classmethod
@@ -68,7 +73,10 @@ class JobsCase(GatewayCase):
         return next(name for number in NUMBERS if zlib.crc32((name := f"q{number}").encode()) % 2 == node)
 
     def regions(self):
-        return {region["name"]: region for region in json.loads(self.grid.mcomp("region", "list", "--json").stdout)["regions"]}
+        return {
+            region["name"]: region
+            for region in json.loads(self.grid.mcomp("region", "list", "--json").stdout)["regions"]
+        }
 
     def drop_queues(self):
         for name in self.regions():
@@ -94,7 +102,9 @@ class JobsCase(GatewayCase):
         return response.job if response.HasField("job") else None
 
     def start_take(self, client=None, **fields):
-        return (client or self.client).start("TakeJob", **{"queue": self.queue, "wait_ms": POLL_MS, "lease_ms": HOUR_MS, **fields})
+        return (client or self.client).start(
+            "TakeJob", **{"queue": self.queue, "wait_ms": POLL_MS, "lease_ms": HOUR_MS, **fields}
+        )
 
     def status(self, node=0):
         with Connection(self.grid.port(node), tls=self.grid.tls) as connection:
@@ -132,8 +142,18 @@ class Methods(JobsCase):
     def test_life_of_a_job(self):
         self.assertEqual([self.put(value) for value in "ab"], [api.PutJobResponse(id=1), api.PutJobResponse(id=2)])
         job = self.take(lease_ms=0)
-        self.assertEqual(job, api.Job(id=1, value=text("a"), job_token=job.job_token, attempts=1, state=api.JOB_STATE_LEASED, ready_in_ms=30000,
-                                      queue=self.queue))
+        self.assertEqual(
+            job,
+            api.Job(
+                id=1,
+                value=text("a"),
+                job_token=job.job_token,
+                attempts=1,
+                state=api.JOB_STATE_LEASED,
+                ready_in_ms=30000,
+                queue=self.queue,
+            ),
+        )
         self.assertTrue(self.other.RenewJob(job_token=job.job_token, lease_ms=2 * HOUR_MS).renewed)
         leased = self.get(id=1)
         self.assertEqual((leased.state, leased.job_token), (api.JOB_STATE_LEASED, ""))
@@ -147,8 +167,14 @@ class Methods(JobsCase):
         self.assertIsNone(self.take())
 
     def test_values(self):
-        for value in (api.Value(data=b""), api.Value(data=bytes(range(256)) * 4096), text("\0ä"), api.Value(integer=-2**63), api.Value(real=1.5),
-                      api.Value(json="[1]")):
+        for value in (
+            api.Value(data=b""),
+            api.Value(data=bytes(range(256)) * 4096),
+            text("\0ä"),
+            api.Value(integer=-(2**63)),
+            api.Value(real=1.5),
+            api.Value(json="[1]"),
+        ):
             number = self.client.PutJob(queue=self.queue, value=value).id
             self.assertEqual((self.get(id=number).value, self.listed()[0].value), (value, value))
             job = self.take()
@@ -175,14 +201,24 @@ class Methods(JobsCase):
                 if not fields and job.state == api.JOB_STATE_READY:
                     raise Late("the default delay has passed")
                 self.assertTrue(least_ms <= job.ready_in_ms <= most_ms, job)
-                self.assertEqual((job.state, job.attempts), (api.JOB_STATE_DELAYED if most_ms else api.JOB_STATE_READY, attempts - ("unused" in fields)))
+                self.assertEqual(
+                    (job.state, job.attempts),
+                    (api.JOB_STATE_DELAYED if most_ms else api.JOB_STATE_READY, attempts - ("unused" in fields)),
+                )
+
             with self.subTest(fields):
                 repeat_if_stalled(self, 5, check)
+
         assert_delay(10000, 1)
         assert_delay(0, 0, delay_ms=0)
         assert_delay(0, 0, unused=True)
         assert_delay(2 * HOUR_MS, HOUR_MS, unused=True, delay_ms=2 * HOUR_MS)
-        assert_delay(100 * HOUR_MS, 49 * HOUR_MS, attempts=3, backoff=api.Backoff(initial_delay_ms=HOUR_MS, factor=10, max_delay_ms=1000 * HOUR_MS))
+        assert_delay(
+            100 * HOUR_MS,
+            49 * HOUR_MS,
+            attempts=3,
+            backoff=api.Backoff(initial_delay_ms=HOUR_MS, factor=10, max_delay_ms=1000 * HOUR_MS),
+        )
         assert_delay(HOUR_MS, HOUR_MS // 4, attempts=2, backoff=api.Backoff(factor=math.inf))
 
     def test_failed_job(self):
@@ -190,7 +226,9 @@ class Methods(JobsCase):
         self.put(dedup_key="k")
         self.client.RetryJob(job_token=self.take().job_token, error="a\0b" + "ä" * 1000)
         failed = self.get(dedup_key="k")
-        self.assertEqual((failed.state, failed.last_error, failed.dedup_key), (api.JOB_STATE_FAILED, "a\0b" + "ä" * 498, "k"))
+        self.assertEqual(
+            (failed.state, failed.last_error, failed.dedup_key), (api.JOB_STATE_FAILED, "a\0b" + "ä" * 498, "k")
+        )
         self.assertGreater(failed.failed_time_ms, 0)
         self.assertEqual([job.job_token for job in self.listed(failed_only=True)], [failed.job_token])
         self.assertTrue(self.client.RetryJob(job_token=failed.job_token).returned)
@@ -205,12 +243,25 @@ class Methods(JobsCase):
         self.assertEqual(self.put(binary_dedup_key=b"k\0x"), api.PutJobResponse(id=1, duplicate=True))
         self.assertEqual([self.put(dedup_key="k").id, self.put(binary_dedup_key=b"\xff").id], [2, 3])
         self.assertEqual(self.get(binary_dedup_key=b"\xff").id, 3)
-        self.assertEqual([(job.dedup_key, job.binary_dedup_key, job.state, job.job_token) for job in self.listed()],
-                         [("k\0x", b"", api.JOB_STATE_DELAYED, ""), ("k", b"", api.JOB_STATE_READY, ""), ("", b"\xff", api.JOB_STATE_READY, "")])
+        self.assertEqual(
+            [(job.dedup_key, job.binary_dedup_key, job.state, job.job_token) for job in self.listed()],
+            [
+                ("k\0x", b"", api.JOB_STATE_DELAYED, ""),
+                ("k", b"", api.JOB_STATE_READY, ""),
+                ("", b"\xff", api.JOB_STATE_READY, ""),
+            ],
+        )
         self.assertEqual(self.take().id, 2)
-        self.assertEqual([self.other.CancelJob(queue=self.queue, **job) for job in ({"id": 2}, {"dedup_key": "k\0x"}, {"binary_dedup_key": b"\xff"},
-                                                                                    {"id": 1}, {"id": 0})],
-                         [api.CancelJobResponse(**fields) for fields in ({"leased": True}, {"cancelled": True}, {"cancelled": True}, {}, {})])
+        self.assertEqual(
+            [
+                self.other.CancelJob(queue=self.queue, **job)
+                for job in ({"id": 2}, {"dedup_key": "k\0x"}, {"binary_dedup_key": b"\xff"}, {"id": 1}, {"id": 0})
+            ],
+            [
+                api.CancelJobResponse(**fields)
+                for fields in ({"leased": True}, {"cancelled": True}, {"cancelled": True}, {}, {})
+            ],
+        )
         self.assertEqual([job.id for job in self.listed()], [2])
 
     def test_periodic_job(self):
@@ -229,13 +280,20 @@ class Methods(JobsCase):
         def fail_all():
             taken = self.run_all("TakeJob", [{"queue": self.queue, "lease_ms": HOUR_MS}] * count)
             self.run_all("RetryJob", [{"job_token": response.job.job_token} for response in taken])
+
         fail_all()
         delayed = self.put(delay_ms=HOUR_MS).id
         self.assertGreater(len(list(self.pages())), 1)
         self.assertEqual([job.id for job in self.listed()], list(range(1, count + 2)))
         self.assertEqual(sorted(job.value.integer for job in self.listed(failed_only=True)), list(range(count)))
         token = self.client.ListJobs(queue=self.queue).next_page_token
-        self.assert_refused(Status.INVALID_ARGUMENT, "page_token is not from a ListJobs of this queue", self.client.ListJobs, queue="other", page_token=token)
+        self.assert_refused(
+            Status.INVALID_ARGUMENT,
+            "page_token is not from a ListJobs of this queue",
+            self.client.ListJobs,
+            queue="other",
+            page_token=token,
+        )
         self.assert_refused(Status.INVALID_ARGUMENT, "not a job token", self.client.FinishJob, job_token=token)
         self.assertEqual(self.other.RetryFailedJobs(queue=self.queue, timeout=None).retried_count, count)
         self.assertEqual(self.other.RetryFailedJobs(queue=self.queue).retried_count, 0)
@@ -252,38 +310,47 @@ class Methods(JobsCase):
         token, queue, forever = self.take().job_token, self.new_name(), 2**62
         put = {"queue": queue, "value": text("x")}
         for method, fields, message in [
-                ("PutJob", {"queue": queue}, "value is required"),
-                ("PutJob", {**put, "queue": ""}, "queue"),
-                ("PutJob", {**put, "value": api.Value(json="{")}, "not valid JSON"),
-                ("PutJob", {**put, "value": api.Value(data=bytes(MIB + 1))}, "the value has 1048577 bytes"),
-                ("PutJob", {**put, "dedup_key": "k" * 257}, "dedup_key has 257 bytes"),
-                ("PutJob", {**put, "dedup_key": "k", "binary_dedup_key": b"k"}, "both set"),
-                ("PutJob", {**put, "delay_ms": forever}, "delay_ms .* hundred years"),
-                ("PutJob", {**put, "period_ms": 1000}, "without dedup_key"),
-                ("PutJob", {**put, "dedup_key": "k", "period_ms": 1000, "delay_ms": 1}, "period_ms and delay_ms"),
-                ("TakeJob", {"queue": queue, "lease_ms": 999}, "lease_ms is 999"),
-                ("TakeJob", {"queue": queue, "fallback_queues": [queue] * 16}, "at most 15"),
-                ("TakeJob", {"queue": queue, "fallback_queues": [""]}, "queue"),
-                ("RenewJob", {"job_token": token, "lease_ms": 86400001}, "lease_ms is 86400001"),
-                ("FinishJob", {}, "job_token is empty"),
-                ("FinishJob", {"job_token": token[:-2]}, "not a job token"),
-                ("RetryJob", {"job_token": token, "delay_ms": forever}, "delay_ms"),
-                ("RetryJob", {"job_token": token, "backoff": api.Backoff(factor=0.5)}, "backoff.factor"),
-                ("RetryJob", {"job_token": token, "backoff": api.Backoff(factor=math.nan)}, "backoff.factor"),
-                ("RetryJob", {"job_token": token, "backoff": api.Backoff(max_delay_ms=forever)}, "backoff.max_delay_ms"),
-                ("GetJob", {"queue": queue}, "names no job"),
-                ("GetJob", {"queue": queue, "dedup_key": ""}, "dedup_key has 0 bytes"),
-                ("CancelJob", {"queue": queue}, "names no job"),
-                ("CancelJob", {"queue": queue, "binary_dedup_key": b""}, "dedup_key has 0 bytes"),
-                ("ListJobs", {"queue": queue, "page_token": token}, "page_token"),
-                ("DeleteFailedJobs", {}, "queue")]:
+            ("PutJob", {"queue": queue}, "value is required"),
+            ("PutJob", {**put, "queue": ""}, "queue"),
+            ("PutJob", {**put, "value": api.Value(json="{")}, "not valid JSON"),
+            ("PutJob", {**put, "value": api.Value(data=bytes(MIB + 1))}, "the value has 1048577 bytes"),
+            ("PutJob", {**put, "dedup_key": "k" * 257}, "dedup_key has 257 bytes"),
+            ("PutJob", {**put, "dedup_key": "k", "binary_dedup_key": b"k"}, "both set"),
+            ("PutJob", {**put, "delay_ms": forever}, "delay_ms .* hundred years"),
+            ("PutJob", {**put, "period_ms": 1000}, "without dedup_key"),
+            ("PutJob", {**put, "dedup_key": "k", "period_ms": 1000, "delay_ms": 1}, "period_ms and delay_ms"),
+            ("TakeJob", {"queue": queue, "lease_ms": 999}, "lease_ms is 999"),
+            ("TakeJob", {"queue": queue, "fallback_queues": [queue] * 16}, "at most 15"),
+            ("TakeJob", {"queue": queue, "fallback_queues": [""]}, "queue"),
+            ("RenewJob", {"job_token": token, "lease_ms": 86400001}, "lease_ms is 86400001"),
+            ("FinishJob", {}, "job_token is empty"),
+            ("FinishJob", {"job_token": token[:-2]}, "not a job token"),
+            ("RetryJob", {"job_token": token, "delay_ms": forever}, "delay_ms"),
+            ("RetryJob", {"job_token": token, "backoff": api.Backoff(factor=0.5)}, "backoff.factor"),
+            ("RetryJob", {"job_token": token, "backoff": api.Backoff(factor=math.nan)}, "backoff.factor"),
+            ("RetryJob", {"job_token": token, "backoff": api.Backoff(max_delay_ms=forever)}, "backoff.max_delay_ms"),
+            ("GetJob", {"queue": queue}, "names no job"),
+            ("GetJob", {"queue": queue, "dedup_key": ""}, "dedup_key has 0 bytes"),
+            ("CancelJob", {"queue": queue}, "names no job"),
+            ("CancelJob", {"queue": queue, "binary_dedup_key": b""}, "dedup_key has 0 bytes"),
+            ("ListJobs", {"queue": queue, "page_token": token}, "page_token"),
+            ("DeleteFailedJobs", {}, "queue"),
+        ]:
             with self.subTest(method=method, message=message):
                 self.assert_refused(Status.INVALID_ARGUMENT, message, getattr(self.client, method), **fields)
         self.assertNotIn(f"jobs/{queue}", self.regions())
 
     def test_only_put_and_take_create_a_queue(self):
-        for method, fields in [("GetJob", {"id": 1}), ("CancelJob", {"id": 1}), ("ListJobs", {}), ("RetryFailedJobs", {}), ("DeleteFailedJobs", {}),
-                               ("RenewJob", None), ("FinishJob", None), ("RetryJob", None)]:
+        for method, fields in [
+            ("GetJob", {"id": 1}),
+            ("CancelJob", {"id": 1}),
+            ("ListJobs", {}),
+            ("RetryFailedJobs", {}),
+            ("DeleteFailedJobs", {}),
+            ("RenewJob", None),
+            ("FinishJob", None),
+            ("RetryJob", None),
+        ]:
             self.put()
             request = {"job_token": self.take().job_token} if fields is None else {"queue": self.queue, **fields}
             self.grid.mcomp("region", "drop", f"jobs/{self.queue}")
@@ -301,6 +368,7 @@ class Methods(JobsCase):
 
         def transact(client, job):
             return client.Transact(operations=[api.Operation(finish_job=api.FinishJobRequest(job_token=job.job_token))])
+
         self.put()
         old = self.take()
         self.assertTrue(self.other.RenewJob(job_token=old.job_token).renewed)
@@ -316,13 +384,18 @@ class Methods(JobsCase):
         self.assertTrue(transact(self.other, replace_queue()).committed)
 
     def test_command_line_shares_the_queue(self):
-        self.grid.mcomp("jobs", "put", self.queue, '{"to": "ana"}', "--type", "json", "--key", "mail", "--attempts", "1")
+        self.grid.mcomp(
+            "jobs", "put", self.queue, '{"to": "ana"}', "--type", "json", "--key", "mail", "--attempts", "1"
+        )
         self.assertTrue(self.put(dedup_key="mail").duplicate)
         job = self.take()
         self.assertEqual(job.value, api.Value(json='{"to": "ana"}'))
         self.client.RetryJob(job_token=job.job_token, error="no such user")
         self.assertIn(b"no such user", self.grid.mcomp("jobs", "failed", self.queue).stdout)
-        self.assertEqual(self.assert_woken(lambda: self.grid.mcomp("jobs", "put", self.queue, "from the shell")).value, text("from the shell"))
+        self.assertEqual(
+            self.assert_woken(lambda: self.grid.mcomp("jobs", "put", self.queue, "from the shell")).value,
+            text("from the shell"),
+        )
         self.put("from gRPC")
         self.assertEqual(self.grid.mcomp("jobs", "take", self.queue).stdout.strip(), b"from gRPC")
 
@@ -334,6 +407,7 @@ class Waiting(JobsCase):
         def returns_before_the_deadline(timeout):
             with late_on(Status.DEADLINE_EXCEEDED):
                 self.assertIsNone(self.take(wait_ms=POLL_MS, timeout=timeout))
+
         repeat_if_stalled(self, 0.2, lambda scale: returns_before_the_deadline(0.8 * scale))
 
     def test_delayed_job_wakes_a_waiter(self):
@@ -348,12 +422,15 @@ class Waiting(JobsCase):
         self.assertIsNone(self.take(fallback_queues=queues[1:]))
         self.assertTrue(all(self.other.FinishJob(job_token=job.job_token).finished for job in jobs))
         for queue in queues:
-            self.assertEqual(self.assert_woken(lambda queue=queue: self.put(queue=queue), fallback_queues=queues).queue, queue)
+            self.assertEqual(
+                self.assert_woken(lambda queue=queue: self.put(queue=queue), fallback_queues=queues).queue, queue
+            )
 
     def test_waiter_follows_a_recreated_queue(self):
         def replace_queue():
             self.grid.mcomp("region", "drop", f"jobs/{self.queue}")
             self.other.PutJob(queue=self.queue, value=text("x"))
+
         self.take()
         self.assertTrue(self.other.FinishJob(job_token=self.assert_woken(replace_queue).job_token).finished)
 
@@ -363,12 +440,16 @@ class Waiting(JobsCase):
                 future.cancel()
             self.client.GetGrid()
             self.put()
+
         self.take()
         cancelled = [self.start_take() for _ in range(50)]
         self.let_takes_sleep()
         self.assertEqual(self.assert_woken(cancel_and_put).attempts, 1)
         numbers = [self.put().id for _ in range(20)]
-        self.assertEqual(sorted((job.id, job.attempts) for job in (self.wait_for_job() for _ in numbers)), [(number, 1) for number in numbers])
+        self.assertEqual(
+            sorted((job.id, job.attempts) for job in (self.wait_for_job() for _ in numbers)),
+            [(number, 1) for number in numbers],
+        )
 
     def test_cancelled_call_gives_back_its_job(self):
         self.create(max_attempts=1)
@@ -380,7 +461,10 @@ class Waiting(JobsCase):
             for future in takes:
                 future.cancel()
             self.client.GetGrid()
-        self.assertEqual(sorted((job.id, job.attempts) for job in (self.wait_for_job() for _ in numbers)), [(number, 1) for number in numbers])
+        self.assertEqual(
+            sorted((job.id, job.attempts) for job in (self.wait_for_job() for _ in numbers)),
+            [(number, 1) for number in numbers],
+        )
 
     @contextlib.contextmanager
     def suspended(self, node):
@@ -401,6 +485,7 @@ class Waiting(JobsCase):
             self.grid.restart(0)
             with late_on(Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):
                 self.assertFalse(pending.result().HasField("job"))
+
         repeat_if_stalled(self, 0.1, attempt)
 
     def test_node_of_the_queue_is_down(self):
@@ -411,10 +496,13 @@ class Waiting(JobsCase):
         self.assertEqual(self.grid.kill(0, signal.SIGTERM), 0)
         try:
             for method, fields in ("PutJob", {"value": text("x")}), ("TakeJob", {}), ("RetryFailedJobs", {}):
+
                 def is_refused(timeout, method=method, fields=fields):
                     call = late_on(Status.DEADLINE_EXCEEDED)(getattr(self.client, method))
                     self.assert_refused(Status.UNAVAILABLE, "node 0", call, queue=self.queue, timeout=timeout, **fields)
-                repeat_if_stalled(self, 0.1, lambda scale, check=is_refused: check(1.6 * scale))  # the gateway replies 0.1 s early
+
+                # the gateway replies 0.1 s early
+                repeat_if_stalled(self, 0.1, lambda scale, check=is_refused: check(1.6 * scale))
             self.assertEqual(self.take(fallback_queues=[fallback]).queue, fallback)
             self.put(queue=fallback, delay_ms=300)
             self.assertEqual(self.wait_for_job(fallback_queues=[fallback]).queue, fallback)
@@ -431,7 +519,10 @@ class Waiting(JobsCase):
                 self.put(timeout=timeout)
             if is_not_applied(caught.exception) and len(self.listed()) == count:
                 raise Late("the request was not sent")
-            self.assertEqual((caught.exception.code(), is_not_applied(caught.exception)), (Status.DEADLINE_EXCEEDED, False))
+            self.assertEqual(
+                (caught.exception.code(), is_not_applied(caught.exception)), (Status.DEADLINE_EXCEEDED, False)
+            )
+
         with_short_timeout(self, check)
 
 
@@ -448,12 +539,18 @@ class SmallNodes(JobsCase):
                 waiting += [self.start_take(client) for _ in range(100)]
                 self.let_takes_sleep(client)
         self.assertLessEqual(self.status().get("jobs_waiting", 0), 1000)
-        numbers = [response.id for response in self.run_all("PutJob", [{"queue": self.queue, "value": text("x")}] * 100)]
+        numbers = [
+            response.id for response in self.run_all("PutJob", [{"queue": self.queue, "value": text("x")}] * 100)
+        ]
 
         def taken():
             return [future.result().job.id for future in waiting if future.done() and future.result().HasField("job")]
-        wait_until(lambda: len(taken()) == len(numbers) or any(future.done() and not future.result().HasField("job") for future in waiting),
-                   what="the waiting calls to get all jobs")
+
+        wait_until(
+            lambda: len(taken()) == len(numbers)
+            or any(future.done() and not future.result().HasField("job") for future in waiting),
+            what="the waiting calls to get all jobs",
+        )
         self.assertLessEqual(collections.Counter(taken()), collections.Counter(numbers))
 
     def test_tokens_survive_growth_and_migration(self):
@@ -461,13 +558,17 @@ class SmallNodes(JobsCase):
         job = self.take()
         self.assertTrue(self.other.RenewJob(job_token=job.job_token, lease_ms=HOUR_MS).renewed)
         before = self.regions()[f"jobs/{self.queue}"]
-        self.grid.mcomp("region", "create", "obstacle", "64", "--at", before["address"] + before["length"], check=False)  # unless there is one
+        # unless there is one
+        self.grid.mcomp("region", "create", "obstacle", "64", "--at", before["address"] + before["length"], check=False)
         self.addCleanup(self.grid.mcomp, "region", "drop", "obstacle", check=False)
 
         def fill():
             while self.regions()[f"jobs/{self.queue}"]["address"] == before["address"]:
-                self.run_all("PutJob", [{"queue": self.queue, "value": api.Value(data=bytes(3000)), "delay_ms": HOUR_MS}] * 50)
+                self.run_all(
+                    "PutJob", [{"queue": self.queue, "value": api.Value(data=bytes(3000)), "delay_ms": HOUR_MS}] * 50
+                )
             self.put("last")
+
         self.assertEqual(self.assert_woken(fill).value, text("last"))
         self.assertGreater(self.regions()[f"jobs/{self.queue}"]["length"], before["length"])
         self.assertTrue(self.other.FinishJob(job_token=job.job_token).finished)

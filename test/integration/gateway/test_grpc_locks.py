@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """AcquireLock, RenewLock, ReleaseLock and WatchLock."""
+
 import base64
 import contextlib
 import functools
@@ -28,13 +29,18 @@ names = (f"lock{i}" for i in itertools.count())
 
 
 def within(limit_s):
-    """Gives a scenario a new lock name. Once it has run for `limit_s`, it may have lost a lock or missed a deadline, so a failure counts as Late."""
+    """Gives a scenario a new lock name. Once it has run for `limit_s`, it may have lost a lock or missed a deadline, so
+    a failure counts as Late."""
+
     def attempt(scenario, arguments):
         started = time.monotonic()
         try:
             scenario(*arguments, next(names))
         except (AssertionError, grpc.RpcError) as error:
-            is_refusal = isinstance(error, grpc.RpcError) and error.code() not in (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
+            is_refusal = isinstance(error, grpc.RpcError) and error.code() not in (
+                Status.DEADLINE_EXCEEDED,
+                Status.UNAVAILABLE,
+            )
             if is_refusal or time.monotonic() - started < limit_s:
                 raise
             raise Late(str(error)) from error
@@ -43,7 +49,9 @@ def within(limit_s):
         @functools.wraps(scenario)
         def run(*arguments):
             repeat_if_stalled(arguments[0], MARGIN_S, lambda _: attempt(scenario, arguments))
+
         return run
+
     return decorate
 
 
@@ -223,12 +231,14 @@ class Methods(GatewayCase):
     def test_forged_token_has_no_effect(self, lock):
         holder = self.acquire(lock)
         address = json.loads(self.grid.mcomp("--json", "lock", "list", lock).stdout)["address"]
-        forged = forge_token(address, holder.fencing_token << 16 | 0xffff)
+        forged = forge_token(address, holder.fencing_token << 16 | 0xFFFF)
         with invariant():
             self.assertFalse(self.a.RenewLock(lock_token=forged).renewed)
         self.a.ReleaseLock(lock_token=forged)
         self.assertTrue(self.is_renewed(holder))
-        self.assert_refused(Status.OUT_OF_RANGE, "not within the grid", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1))
+        self.assert_refused(
+            Status.OUT_OF_RANGE, "not within the grid", self.a.RenewLock, lock_token=forge_token(2**64 - 8, 1)
+        )
         self.assert_refused(Status.INVALID_ARGUMENT, "not valid", self.a.RenewLock, lock_token=forge_token(address, 0))
 
     def test_bad_requests(self):
@@ -260,7 +270,10 @@ class AddedNode(GatewayCase):
 
             def use_lock():  # a stall may let the lease expire
                 token = wait_until(lambda: added.AcquireLock(lock="far+64", wait_ms=30000).lock_token, what="the lock")
-                is_held = checker.Transact(operations=[{"check_lock": {"lock_token": token}}]).committed and renewer.RenewLock(lock_token=token).renewed
+                is_held = (
+                    checker.Transact(operations=[{"check_lock": {"lock_token": token}}]).committed
+                    and renewer.RenewLock(lock_token=token).renewed
+                )
                 releaser.ReleaseLock(lock_token=token)
                 self.assertFalse(added.RenewLock(lock_token=token).renewed)
                 return is_held
@@ -310,7 +323,9 @@ class Restarts(GatewayCase):
     def check_shutdown(self, grid, lock):
         with Client(grid, 0) as leaving, Client(grid, 1) as staying:
             staying.AcquireLock(lock=lock, holder="ana")
-            watch = leaving.start("WatchLock", lock=lock, watch_token=leaving.WatchLock(lock=lock).watch_token, wait_ms=LONG_MS)
+            watch = leaving.start(
+                "WatchLock", lock=lock, watch_token=leaving.WatchLock(lock=lock).watch_token, wait_ms=LONG_MS
+            )
             waiter = leaving.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
             wait_for_waiters(staying, lock, 1)
             with invariant():
@@ -341,7 +356,11 @@ class Limits(GatewayCase):
             with invariant():
                 self.assertEqual(len(holder.Read(address=0, length=1 << 19).data), 1 << 19)
             holder.ReleaseLock(lock_token=token)
-            wait_until(lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls), LONG_MS / 1000, "the next holder")
+            wait_until(
+                lambda: any(call.done() and not call.exception() and call.result().acquired for call in calls),
+                LONG_MS / 1000,
+                "the next holder",
+            )
 
 
 class Rights(GatewayCase):
@@ -351,7 +370,10 @@ class Rights(GatewayCase):
             grid.write_config(**{'user "ana"': full, 'user "bo"': full, 'user "cy"': 'read = "all"'})
             grid.start()
             with contextlib.ExitStack() as stack:
-                clients = [stack.enter_context(Client(grid, certificate=grid.authorities[grid.name].user(name))) for name in ("ana", "bo", "cy")]
+                clients = [
+                    stack.enter_context(Client(grid, certificate=grid.authorities[grid.name].user(name)))
+                    for name in ("ana", "bo", "cy")
+                ]
                 self.check_users(grid, clients)
 
     @within(GRACE_S)
@@ -410,14 +432,19 @@ class Election:
             client.close()
 
     def call(self, turns, method, **fields):
-        """Calls the gateways in turn until one responds. Returns the response and when its request was sent, or None at the end of the election."""
+        """Calls the gateways in turn until one responds. Returns the response and when its request was sent, or None at
+        the end of the election."""
         message = getattr(api, f"{method}Request")(**fields)
         while not self.stopping.is_set():
             sent = time.monotonic()
             try:
                 return next(turns).stub(method)(message, timeout=PATIENCE_S), sent
             except grpc.RpcError as error:
-                if is_not_applied(error) and error.code() not in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):
+                if is_not_applied(error) and error.code() not in (
+                    Status.UNAVAILABLE,
+                    Status.DEADLINE_EXCEEDED,
+                    Status.CANCELLED,
+                ):
                     self.errors.append(error)
                 idle(0.02)
         return None, 0
@@ -471,21 +498,29 @@ class Elections(GatewayCase):
 
     def test_restarts(self):
         with Grid(nodes=2) as grid:
+
             def restart(node, number):
                 grid.kill(node, number)
                 grid.start(node)
 
-            faults = [functools.partial(restart, node, number) for node in range(2) for number in (signal.SIGKILL, signal.SIGTERM)]
+            faults = [
+                functools.partial(restart, node, number)
+                for node in range(2)
+                for number in (signal.SIGKILL, signal.SIGTERM)
+            ]
             self.check_election(grid, [grid.port(0), grid.port(1)], faults)
 
     def test_takeover(self):
         with Pairs(nodes=2) as grid:
+
             def find_primary():
                 """Asks the primary last, since it drops a backup that stalls, and that one could not take over."""
                 grid.wait_for_copies()
                 second = grid.serves(1, second=True)
                 status = grid.status(1, second=second)
-                return (status.get("copy_role"), status.get("copies")) == (PRIMARY, 2) and ("second" if second else "home")
+                return (status.get("copy_role"), status.get("copies")) == (PRIMARY, 2) and (
+                    "second" if second else "home"
+                )
 
             def kill_primary():
                 if wait_until(find_primary, what="a primary with a backup") == "second":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The gRPC methods on event logs."""
+
 import json
 import signal
 import time
@@ -18,7 +19,14 @@ WAIT_MS = 30000
 
 
 def find_region(grid, name):
-    return next((region for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"] if region["name"] == name), None)
+    return next(
+        (
+            region
+            for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"]
+            if region["name"] == name
+        ),
+        None,
+    )
 
 
 def numbers(response):
@@ -31,7 +39,8 @@ def wait_for_a_later_time(entry):
 
 
 def finish_poll(client, poll, **fields):
-    """Returns the result of a long poll. It may be empty only if the machine was so slow that the whole wait has passed."""
+    """Returns the result of a long poll. It may be empty only if the machine was so slow that the whole wait has
+    passed."""
     response = poll.result()
     waited_ms = (PATIENCE_S - poll.time_remaining()) * 1000
     return response if response.entries or waited_ms < WAIT_MS else client.ReadLog(**fields)
@@ -44,7 +53,13 @@ class Logs(GatewayCase):
         cls.writer, cls.reader = (cls.enterClassContext(Client(cls.grid, node)) for node in range(2))
 
     def test_entries_are_read_in_order(self):
-        values = [api.Value(data=b"\0\xff" * 30000), api.Value(text=""), api.Value(integer=-2**63), api.Value(real=.5), api.Value(json="[1]")]
+        values = [
+            api.Value(data=b"\0\xff" * 30000),
+            api.Value(text=""),
+            api.Value(integer=-(2**63)),
+            api.Value(real=0.5),
+            api.Value(json="[1]"),
+        ]
         self.assertEqual([self.writer.AppendLog(log="order", value=value).number for value in values], [1, 2, 3, 4, 5])
         entries = []
         while page := self.reader.ReadLog(log="order", after=len(entries)).entries:
@@ -52,7 +67,9 @@ class Logs(GatewayCase):
         self.assertEqual([(entry.number, entry.value) for entry in entries], list(enumerate(values, 1)))
         self.assertGreater(entries[0].time_ms, 1_600_000_000_000)
         self.assertEqual(numbers(self.reader.ReadLog(log="order", after=1, max_entries=2)), [2, 3])
-        self.assert_refused(Status.OUT_OF_RANGE, "no entry 6", self.reader.ReadLog, log="order", after=6, wait_ms=WAIT_MS)
+        self.assert_refused(
+            Status.OUT_OF_RANGE, "no entry 6", self.reader.ReadLog, log="order", after=6, wait_ms=WAIT_MS
+        )
 
     def test_the_command_and_the_library_see_the_same_entries(self):
         self.writer.AppendLog(log="shared", value=api.Value(text="gateway"))
@@ -61,15 +78,28 @@ class Logs(GatewayCase):
         self.assertEqual([(line[0], line[-1]) for line in lines], [(b"1", b"gateway"), (b"2", b'{"a":1}')])
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as native:
             native.log("shared").append(b"\xff")
-        self.assertEqual([entry.value for entry in self.reader.ReadLog(log="shared", after=1).entries], [api.Value(json='{"a":1}'), api.Value(data=b"\xff")])
+        self.assertEqual(
+            [entry.value for entry in self.reader.ReadLog(log="shared", after=1).entries],
+            [api.Value(json='{"a":1}'), api.Value(data=b"\xff")],
+        )
 
     def test_invalid_entries_and_reads_create_nothing(self):
         self.assert_refused(Status.INVALID_ARGUMENT, "value is required", self.writer.AppendLog, log="missing")
-        self.assert_refused(Status.INVALID_ARGUMENT, "60001 bytes", self.writer.AppendLog, log="missing", value=api.Value(data=bytes(60001)))
-        self.assert_refused(Status.INVALID_ARGUMENT, "not valid JSON", self.writer.AppendLog, log="missing", value=api.Value(json=""))
+        self.assert_refused(
+            Status.INVALID_ARGUMENT,
+            "60001 bytes",
+            self.writer.AppendLog,
+            log="missing",
+            value=api.Value(data=bytes(60001)),
+        )
+        self.assert_refused(
+            Status.INVALID_ARGUMENT, "not valid JSON", self.writer.AppendLog, log="missing", value=api.Value(json="")
+        )
         for wait_ms in (0, 100):
             self.assertEqual(numbers(self.reader.ReadLog(log="missing", wait_ms=wait_ms)), [])
-        self.assert_refused(Status.OUT_OF_RANGE, "does not exist", self.reader.ReadLog, log="missing", after=1, wait_ms=WAIT_MS)
+        self.assert_refused(
+            Status.OUT_OF_RANGE, "does not exist", self.reader.ReadLog, log="missing", after=1, wait_ms=WAIT_MS
+        )
         self.assertIsNone(find_region(self.grid, "log/missing"))
 
     def test_a_full_log_overwrites_its_oldest_entries(self):
@@ -83,7 +113,8 @@ class Logs(GatewayCase):
     def test_an_append_wakes_all_readers_that_were_not_cancelled(self):
         for after in (0, 1):  # At first the log does not exist.
             polls = [self.reader.start("ReadLog", log="followed", after=after, wait_ms=WAIT_MS) for _ in range(100)]
-            self.assertEqual(numbers(self.reader.ReadLog(log="followed", after=after, wait_ms=1100)), [])  # This takes several requests.
+            # This takes several requests.
+            self.assertEqual(numbers(self.reader.ReadLog(log="followed", after=after, wait_ms=1100)), [])
             for poll in polls[::2]:
                 poll.cancel()
             self.writer.AppendLog(log="followed", value=ONE)
@@ -92,14 +123,19 @@ class Logs(GatewayCase):
 
     def test_a_wait_ends_before_the_deadline(self):
         self.writer.AppendLog(log="deadline", value=ONE)
-        wait_until(lambda: not self.reader.start("ReadLog", log="deadline", after=1, wait_ms=WAIT_MS, timeout=1).exception(), what="an empty response in time")
+        wait_until(
+            lambda: not self.reader.start("ReadLog", log="deadline", after=1, wait_ms=WAIT_MS, timeout=1).exception(),
+            what="an empty response in time",
+        )
 
     def test_a_waiting_reader_notices_that_its_log_was_dropped(self):
         self.writer.AppendLog(log="dropped", value=ONE)
         poll = self.reader.start("ReadLog", log="dropped", after=1, wait_ms=WAIT_MS)
         self.assertEqual(numbers(self.reader.ReadLog(log="dropped")), [1])
         self.grid.mcomp("region", "drop", "log/dropped")
-        self.assert_refused(Status.OUT_OF_RANGE, "no entry 1", lambda: poll.result() and self.reader.ReadLog(log="dropped", after=1))
+        self.assert_refused(
+            Status.OUT_OF_RANGE, "no entry 1", lambda: poll.result() and self.reader.ReadLog(log="dropped", after=1)
+        )
         self.assertIsNone(find_region(self.grid, "log/dropped"))
         self.assertEqual(self.writer.AppendLog(log="dropped", value=api.Value(text="new")).number, 1)
         self.assertEqual([entry.value.text for entry in self.reader.ReadLog(log="dropped").entries], ["new"])
@@ -115,9 +151,13 @@ class Logs(GatewayCase):
             token = response.read_token
         self.writer.AppendLog(log="token", value=ONE)
         self.assertEqual(numbers(self.reader.ReadLog(log="token", read_token=token)), [4])
-        self.assert_refused(Status.INVALID_ARGUMENT, "both set", self.reader.ReadLog, log="token", read_token=token, after=3)
+        self.assert_refused(
+            Status.INVALID_ARGUMENT, "both set", self.reader.ReadLog, log="token", read_token=token, after=3
+        )
         for log, bad in (("other", token), ("", token), ("token", token[:-1])):
-            self.assert_refused(Status.INVALID_ARGUMENT, "^read_token is not", self.reader.ReadLog, log=log, read_token=bad)
+            self.assert_refused(
+                Status.INVALID_ARGUMENT, "^read_token is not", self.reader.ReadLog, log=log, read_token=bad
+            )
 
     def test_a_read_token_detects_a_recreated_log(self):
         self.writer.AppendLog(log="again", value=ONE)
@@ -126,9 +166,17 @@ class Logs(GatewayCase):
         empty = [self.reader.ReadLog(log="again", wait_ms=wait_ms, **start) for wait_ms in (0, 50) for start in starts]
         wait_for_a_later_time(first.entries[0])
         self.writer.DropResource(log="again")
-        for text in ("does not exist", "dropped or restored", "dropped or restored"):  # The new log has 0, 1 and 2 entries.
+        # The new log has 0, 1 and 2 entries.
+        for text in ("does not exist", "dropped or restored", "dropped or restored"):
             for response in (first, *empty):
-                self.assert_refused(Status.OUT_OF_RANGE, text, self.reader.ReadLog, log="again", read_token=response.read_token, wait_ms=WAIT_MS)
+                self.assert_refused(
+                    Status.OUT_OF_RANGE,
+                    text,
+                    self.reader.ReadLog,
+                    log="again",
+                    read_token=response.read_token,
+                    wait_ms=WAIT_MS,
+                )
             self.writer.AppendLog(log="again", value=ONE)
 
 
@@ -144,7 +192,9 @@ class Restores(GatewayCase):
             grid.mcomp("snapshot", "restore", "--yes", "newest")
             for _ in range(2):
                 client.AppendLog(log="events", value=ONE)
-            self.assert_refused(Status.OUT_OF_RANGE, "dropped or restored", client.ReadLog, log="events", read_token=lost.read_token)
+            self.assert_refused(
+                Status.OUT_OF_RANGE, "dropped or restored", client.ReadLog, log="events", read_token=lost.read_token
+            )
             self.assertEqual(numbers(client.ReadLog(log="events", read_token=kept.read_token)), [2, 3])
 
 
@@ -157,7 +207,8 @@ class Restarts(GatewayCase):
 
     def start_poll(self, log="events", after=1):
         poll = self.client.start("ReadLog", log=log, after=after, wait_ms=WAIT_MS)
-        self.client.ReadLog(log="events", after=1, wait_ms=50)  # The gateway starts the calls of one connection in order.
+        # The gateway starts the calls of one connection in order.
+        self.client.ReadLog(log="events", after=1, wait_ms=50)
         return poll
 
     def test_a_shutdown_ends_a_wait_with_an_empty_result(self):
@@ -166,9 +217,11 @@ class Restarts(GatewayCase):
             self.grid.kill(1 - self.log_node, signal.SIGTERM)
             self.grid.start(1 - self.log_node)
             for poll in polls:
-                if poll.code() in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):  # A shutdown waits only briefly for its calls.
+                # A shutdown waits only briefly for its calls.
+                if poll.code() in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.CANCELLED):
                     raise Late(poll.details())
                 self.assertTrue(poll.result().read_token and not poll.result().entries, poll.result())
+
         repeat_if_stalled(self, 0.1, attempt)
 
     def test_a_wait_does_not_fail_if_the_node_of_the_log_is_killed(self):
@@ -176,7 +229,8 @@ class Restarts(GatewayCase):
         self.grid.kill(self.log_node)
         self.grid.start(self.log_node)
         self.grid.mcomp("log", "append", "events", "second")
-        self.assertEqual(numbers(poll.result()) or numbers(self.client.ReadLog(log="events", after=1)), [2])  # An outage may end a wait early.
+        # An outage may end a wait early.
+        self.assertEqual(numbers(poll.result()) or numbers(self.client.ReadLog(log="events", after=1)), [2])
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Rights by name, quotas and names with colons, through the gRPC gateway."""
+
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.names import NamesGrid
@@ -13,20 +14,40 @@ USERS = {
     "other": 'names = "other:*"  quota = "all"',
     "small": 'names = "small:*"  quota = "2MiB"  max_names = 3',
 }
-KINDS = {"region": api.RegionOptions(), "dictionary": api.DictionaryOptions(), "queue": api.QueueOptions(), "log": api.LogOptions()}
+KINDS = {
+    "region": api.RegionOptions(),
+    "dictionary": api.DictionaryOptions(),
+    "queue": api.QueueOptions(),
+    "log": api.LogOptions(),
+}
 
 
 def reads(name):
-    return [("Get", {"dictionary": name, "key": "k"}), ("Scan", {"dictionary": name}), ("ListJobs", {"queue": name}), ("GetJob", {"queue": name, "id": 1}),
-            ("ReadLog", {"log": name}), ("Read", {"region": name, "length": 8}), *(("DescribeResource", {kind: name}) for kind in KINDS)]
+    return [
+        ("Get", {"dictionary": name, "key": "k"}),
+        ("Scan", {"dictionary": name}),
+        ("ListJobs", {"queue": name}),
+        ("GetJob", {"queue": name, "id": 1}),
+        ("ReadLog", {"log": name}),
+        ("Read", {"region": name, "length": 8}),
+        *(("DescribeResource", {kind: name}) for kind in KINDS),
+    ]
 
 
 def changes(name):
     key = {"dictionary": name, "key": "k"}
-    return [("Put", {**key, "value": ONE}), ("Delete", key), ("Clear", {"dictionary": name}), ("PutJob", {"queue": name, "value": ONE}),
-            ("TakeJob", {"queue": name}), ("AppendLog", {"log": name, "value": ONE}), ("Write", {"region": name, "data": b"x"}),
-            ("AcquireLock", {"lock": f"{name}+0"}), ("Transact", {"operations": [api.Operation(put=api.PutRequest(**key, value=ONE))]}),
-            *(("DropResource", {kind: name}) for kind in KINDS)]
+    return [
+        ("Put", {**key, "value": ONE}),
+        ("Delete", key),
+        ("Clear", {"dictionary": name}),
+        ("PutJob", {"queue": name, "value": ONE}),
+        ("TakeJob", {"queue": name}),
+        ("AppendLog", {"log": name, "value": ONE}),
+        ("Write", {"region": name, "data": b"x"}),
+        ("AcquireLock", {"lock": f"{name}+0"}),
+        ("Transact", {"operations": [api.Operation(put=api.PutRequest(**key, value=ONE))]}),
+        *(("DropResource", {kind: name}) for kind in KINDS),
+    ]
 
 
 def creations(name):
@@ -40,7 +61,13 @@ class Names(GatewayCase):
 
     def connect(self, user, node=0):
         self.grid.credentials(user)
-        return self.enterContext(Client(self.grid, node, None if user == "root" else self.grid.authorities[self.grid.name].certificate(f"user-{user}")))
+        return self.enterContext(
+            Client(
+                self.grid,
+                node,
+                None if user == "root" else self.grid.authorities[self.grid.name].certificate(f"user-{user}"),
+            )
+        )
 
     def call_all(self, client, calls):
         for method, fields in calls:
@@ -53,7 +80,12 @@ class Names(GatewayCase):
 
     def test_a_user_creates_uses_and_drops_each_kind(self):
         shop = self.connect("shop")
-        self.call_all(shop, creations("shop:all") + reads("shop:all") + [call for call in changes("shop:all") if call[0] != "DropResource"])
+        self.call_all(
+            shop,
+            creations("shop:all")
+            + reads("shop:all")
+            + [call for call in changes("shop:all") if call[0] != "DropResource"],
+        )
         for kind in KINDS:
             self.assertEqual([shop.DropResource(**{kind: "shop:all"}).dropped for _ in range(2)], [True, False])
             self.assert_refused(Status.NOT_FOUND, "shop:all", shop.DescribeResource, **{kind: "shop:all"})
@@ -61,7 +93,10 @@ class Names(GatewayCase):
 
     def test_both_spellings_are_one_name(self):
         shop, colon, stored = self.connect("shop"), "shop:a:b", "shop.-a.-b"
-        operations = [api.Operation(increment=api.IncrementRequest(dictionary=name, key=name, integer=1)) for name in (colon, stored)]
+        operations = [
+            api.Operation(increment=api.IncrementRequest(dictionary=name, key=name, integer=1))
+            for name in (colon, stored)
+        ]
         self.assertTrue(shop.Transact(operations=operations).committed)
         self.assertEqual(shop.DescribeResource(dictionary=stored).dictionary.entry_count, 2)
         shop.PutJob(queue=colon, value=ONE)
@@ -74,12 +109,16 @@ class Names(GatewayCase):
         self.assertTrue(shop.DropResource(log=stored).dropped)
         longest = "shop:" + "x" * 53
         shop.Put(dictionary=longest, key="k", value=ONE)
-        self.assert_refused(Status.INVALID_ARGUMENT, "a colon counts as two", shop.Put, dictionary=longest + "x", key="k", value=ONE)
+        self.assert_refused(
+            Status.INVALID_ARGUMENT, "a colon counts as two", shop.Put, dictionary=longest + "x", key="k", value=ONE
+        )
 
     def test_a_hidden_name_looks_like_a_missing_one(self):
         shop = self.connect("shop")
         self.call_all(self.connect("other"), creations("other:a") + reads("other:a"))
-        for hidden, missing in zip(*(reads(name) + changes(name) + creations(name) for name in ("other:a", "other:b")), strict=True):
+        for hidden, missing in zip(
+            *(reads(name) + changes(name) + creations(name) for name in ("other:a", "other:b")), strict=True
+        ):
             with self.subTest(str(hidden)):
                 status, not_applied, message = self.failure(shop, *hidden)
                 self.assertEqual((status, not_applied), (Status.PERMISSION_DENIED, True), message)
@@ -127,14 +166,31 @@ class Names(GatewayCase):
 
     def test_quotas(self):
         small = self.connect("small")
-        self.assert_refused(Status.RESOURCE_EXHAUSTED, "quota", small.CreateResource, name="small:r", size_bytes=3 * MIB, region=api.RegionOptions())
-        self.assert_refused(Status.RESOURCE_EXHAUSTED, "quota", small.CreateResource, name="small:wide", size_bytes=3 * MIB,
-                            dictionary=api.DictionaryOptions(node_count=2))
+        self.assert_refused(
+            Status.RESOURCE_EXHAUSTED,
+            "quota",
+            small.CreateResource,
+            name="small:r",
+            size_bytes=3 * MIB,
+            region=api.RegionOptions(),
+        )
+        self.assert_refused(
+            Status.RESOURCE_EXHAUSTED,
+            "quota",
+            small.CreateResource,
+            name="small:wide",
+            size_bytes=3 * MIB,
+            dictionary=api.DictionaryOptions(node_count=2),
+        )
         self.assert_refused(Status.NOT_FOUND, "small:wide", small.DescribeResource, dictionary="small:wide")
         with self.assertRaises(grpc.RpcError) as caught:
             for number in range(1000):
                 small.Put(dictionary="small:d", key=str(number), value=api.Value(data=bytes(8000)))
-        self.assertEqual((caught.exception.code(), is_not_applied(caught.exception)), (Status.RESOURCE_EXHAUSTED, True), caught.exception.details())
+        self.assertEqual(
+            (caught.exception.code(), is_not_applied(caught.exception)),
+            (Status.RESOURCE_EXHAUSTED, True),
+            caught.exception.details(),
+        )
         self.assertIn("quota", caught.exception.details())
         self.connect("other").Put(dictionary="other:d", key="k", value=ONE)
         small.DropResource(dictionary="small:d")
@@ -149,7 +205,9 @@ class Names(GatewayCase):
         shop.Put(dictionary="shop:kept", key="k", value=ONE)
         self.grid.set_users(USERS | {"shop": 'read_names = "shop:*"'})
         self.assertEqual(shop.Get(dictionary="shop:kept", key="k").entry.value, ONE)
-        self.assert_refused(Status.PERMISSION_DENIED, "user shop may not", shop.Put, dictionary="shop:kept", key="k", value=ONE)
+        self.assert_refused(
+            Status.PERMISSION_DENIED, "user shop may not", shop.Put, dictionary="shop:kept", key="k", value=ONE
+        )
         self.grid.set_users(USERS | {"shop": 'read_names = "prices"'})
         self.assert_refused(Status.PERMISSION_DENIED, "user shop may not", shop.Get, dictionary="shop:kept", key="k")
 
@@ -167,12 +225,15 @@ class OneNode(GatewayCase):
                 shop.TakeJob(queue="shop:q")  # gives the first call time to start waiting
                 grid.set_users({"shop": 'read_names = "shop:*"'})
                 return waiting.code() == Status.PERMISSION_DENIED
+
             wait_until(is_refused, what="a waiting TakeJob to be refused")
 
     def test_a_placement_in_a_users_range_is_logged(self):
         with NamesGrid({"app": 'read = "0..31MiB"'}) as grid, Client(grid) as root:
             root.CreateResource(name="large", size_bytes=4 * MIB, region=api.RegionOptions())
-            wait_until(lambda: "user app has rights to the memory of large" in grid.servers[0].log(), what="the warning")
+            wait_until(
+                lambda: "user app has rights to the memory of large" in grid.servers[0].log(), what="the warning"
+            )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Every gRPC call runs with its caller's rights, never with those of the node that serves it."""
+
 import hashlib
 import json
 import pathlib
@@ -26,13 +27,22 @@ READ_ONLY = {"Read", "Get", "Scan", "GetJob", "ListJobs", "ReadLog", "WatchLock"
 
 
 def requests(address, job_token, lock_token):
-    """Returns, for each method, requests that an administrator could make on the data of RightsCase. `address` is in the region r."""
+    """Returns, for each method, requests that an administrator could make on the data of RightsCase. `address` is in
+    the region r."""
     key, put = {"dictionary": "d", "key": "k"}, api.PutRequest(dictionary="d", key="k", value=VALUE)
     write = api.WriteRequest(address=address, data=b"changed")
-    operations = [[api.Operation(put=put)], [api.Operation(write=write)], [api.Operation(finish_job=api.FinishJobRequest(job_token=job_token))]]
+    operations = [
+        [api.Operation(put=put)],
+        [api.Operation(write=write)],
+        [api.Operation(finish_job=api.FinishJobRequest(job_token=job_token))],
+    ]
     return {
         "Read": [{"address": address, "length": 8}, {"region": "r", "length": 8}],
-        "Write": [{"address": address, "data": b"changed"}, {"address": NODE_BYTES - 4, "data": b"two nodes"}, {"region": "r", "data": b"changed"}],
+        "Write": [
+            {"address": address, "data": b"changed"},
+            {"address": NODE_BYTES - 4, "data": b"two nodes"},
+            {"region": "r", "data": b"changed"},
+        ],
         "GetGrid": [{}],
         "TakeSnapshot": [{}],
         "ListSnapshots": [{}],
@@ -57,21 +67,27 @@ def requests(address, job_token, lock_token):
         "DeleteFailedJobs": [{"queue": "q"}],
         "AppendLog": [{"log": "l", "value": VALUE}, {"log": "new", "value": VALUE}],
         "ReadLog": [{"log": "l"}],
-        "Transact": [*({"operations": some} for some in operations),
-                     {"operations": operations[1], "idempotency_key": api.IdempotencyKey(dictionary="d", key="once")}],
+        "Transact": [
+            *({"operations": some} for some in operations),
+            {"operations": operations[1], "idempotency_key": api.IdempotencyKey(dictionary="d", key="once")},
+        ],
         "Batch": [{"operations": some} for some in operations],
         "AcquireLock": [{"lock": "r+64"}, {"lock": "new"}],
         "RenewLock": [{"lock_token": lock_token}],
         "ReleaseLock": [{"lock_token": lock_token}],
         "WatchLock": [{"lock": "r+64"}],
-        "CreateResource": [{"name": "new", "size_bytes": 4096, "region": api.RegionOptions(node=0)}, {"name": "new", "log": api.LogOptions()}],
+        "CreateResource": [
+            {"name": "new", "size_bytes": 4096, "region": api.RegionOptions(node=0)},
+            {"name": "new", "log": api.LogOptions()},
+        ],
         "DescribeResource": [{"dictionary": "d"}, {"queue": "q"}, {"log": "l"}],
         "DropResource": [{"region": "r"}, {"dictionary": "d"}, {"queue": "q"}, {"log": "l"}],
     }
 
 
 def attempt(client, method, **fields):
-    """Makes a call. Returns its status, its message, and whether it is reported as not applied; for Batch, those of its one operation."""
+    """Makes a call. Returns its status, its message, and whether it is reported as not applied; for Batch, those of its
+    one operation."""
     try:
         response = getattr(client, method)(**fields)
         if isinstance(response, grpc.Call):
@@ -89,7 +105,9 @@ class RightsCase(GatewayCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="8MiB", snapd=True, tls=True, oplog='file = "operations.log"', start=False))
+        cls.grid = cls.enterClassContext(
+            Grid(nodes=2, segment_size="8MiB", snapd=True, tls=True, oplog='file = "operations.log"', start=False)
+        )
         cls.authority = cls.grid.authorities[cls.grid.name]
         cls.certificates = {name: cls.authority.user(name) for name in USERS}
         cls.write_users(USERS)
@@ -99,8 +117,11 @@ class RightsCase(GatewayCase):
             admin.CreateResource(name="filler", size_bytes=NODE_BYTES - MIB, region=api.RegionOptions(node=1))
             admin.CreateResource(name="r", size_bytes=MIB, region=api.RegionOptions(node=0))
             cls.address = admin.DescribeResource(region="r").region.address + 4096
-            for name, kind in (("d", {"dictionary": api.DictionaryOptions()}), ("q", {"queue": api.QueueOptions(max_attempts=1)}),
-                               ("l", {"log": api.LogOptions()})):
+            for name, kind in (
+                ("d", {"dictionary": api.DictionaryOptions()}),
+                ("q", {"queue": api.QueueOptions(max_attempts=1)}),
+                ("l", {"log": api.LogOptions()}),
+            ):
                 admin.CreateResource(name=name, size_bytes=MIB + 4096, **kind)
             admin.Put(dictionary="d", key="k", value=api.Value(integer=7))
             admin.AppendLog(log="l", value=VALUE)
@@ -129,7 +150,8 @@ class RightsCase(GatewayCase):
         return hashlib.sha256(self.grid.mcomp("read", 0, 2 * NODE_BYTES, "--raw").stdout).hexdigest(), names
 
     def assert_all_refused(self, client, refusals, allowed=frozenset(OPEN_TO_ALL)):
-        """Calls each method. Those in `allowed` must succeed. The others must fail with one of `refusals`, {status: message}. Nothing may change."""
+        """Calls each method. Those in `allowed` must succeed. The others must fail with one of `refusals`, {status:
+        message}. Nothing may change."""
         before = self.fingerprint()
         for method in SERVICE.methods_by_name:
             for fields in self.requests[method]:
@@ -166,12 +188,18 @@ class Users(RightsCase):
     def test_a_node_can_only_check_health(self):
         node = self.enterContext(Client(self.grid, 0, self.authority.certificate("node-1")))
         self.assert_all_refused(node, {Status.PERMISSION_DENIED: "a node's certificate"}, allowed=())
-        self.assertEqual(node.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE_S), b"\x08\x01")  # SERVING
+        # SERVING
+        self.assertEqual(node.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE_S), b"\x08\x01")
 
     def test_names_that_another_user_has_opened_stay_hidden(self):
         admin, nobody = self.connect(), self.connect("nobody")
-        for method, field, name, others in (("Get", "dictionary", "d", {"key": "k"}), ("Read", "region", "r", {"offset": 1 << 40, "length": 1}),
-                                            ("DescribeResource", "region", "r", {}), ("ListJobs", "queue", "q", {}), ("ReadLog", "log", "l", {})):
+        for method, field, name, others in (
+            ("Get", "dictionary", "d", {"key": "k"}),
+            ("Read", "region", "r", {"offset": 1 << 40, "length": 1}),
+            ("DescribeResource", "region", "r", {}),
+            ("ListJobs", "queue", "q", {}),
+            ("ReadLog", "log", "l", {}),
+        ):
             with self.subTest(method):
                 self.assertIn(attempt(admin, method, **{field: name}, **others)[0], (Status.OK, Status.OUT_OF_RANGE))
                 existing, missing = (attempt(nobody, method, **{field: one}, **others) for one in (name, "x"))
@@ -181,7 +209,9 @@ class Users(RightsCase):
     def test_rights_hold_after_reconnecting(self):
         nobody, reader = self.connect("nobody"), self.connect("reader")
         for _ in range(2):
-            self.assert_refused(Status.PERMISSION_DENIED, "user nobody may not read", nobody.Read, address=NODE_BYTES, length=8)
+            self.assert_refused(
+                Status.PERMISSION_DENIED, "user nobody may not read", nobody.Read, address=NODE_BYTES, length=8
+            )
             self.assertEqual(len(reader.Read(address=NODE_BYTES, length=8).data), 8)
             self.grid.kill(1)
             self.grid.restart(1)
@@ -207,9 +237,14 @@ class Users(RightsCase):
         wait_until(lambda: waiting.done() or admin.WatchLock(lock="r+128").waiter_count, what="the call to wait")
         self.reload(USERS)
         if waiting.code() != Status.OK:  # the administrator's lease may have expired
-            self.assertEqual((waiting.code(), is_not_applied(waiting)), (Status.PERMISSION_DENIED, True), waiting.details())
+            self.assertEqual(
+                (waiting.code(), is_not_applied(waiting)), (Status.PERMISSION_DENIED, True), waiting.details()
+            )
         admin.ReleaseLock(lock_token=held.lock_token)
-        wait_until(lambda: not (state := admin.WatchLock(lock="r+128")).waiter_count + state.holder_count, what="the lock to be free")
+        wait_until(
+            lambda: not (state := admin.WatchLock(lock="r+128")).waiter_count + state.holder_count,
+            what="the lock to be free",
+        )
 
     def test_revoked_and_removed_users_are_disconnected(self):
         self.addCleanup(self.reload, USERS)
@@ -228,11 +263,16 @@ class Users(RightsCase):
     def test_the_node_with_the_data_checks_both_certificates_itself(self):
         """The gateway's node has not been reloaded."""
         self.addCleanup(self.reload, USERS)
-        for revoked, name in ((self.certificates["reader"], "user reader"), (self.authority.certificate("node-0"), "node 0")):
+        for revoked, name in (
+            (self.certificates["reader"], "user reader"),
+            (self.authority.certificate("node-0"), "node 0"),
+        ):
             reader = self.connect("reader")
             wait_until(lambda reader=reader: attempt(reader, "Read", address=NODE_BYTES, length=8)[0] == Status.OK)
             self.reload(USERS, revoked=revoked.serial(), nodes=(1,))
-            self.assert_refused(Status.UNAUTHENTICATED, f"of {name} was revoked", reader.Read, address=NODE_BYTES, length=8)
+            self.assert_refused(
+                Status.UNAUTHENTICATED, f"of {name} was revoked", reader.Read, address=NODE_BYTES, length=8
+            )
             self.reload(USERS, nodes=(1,))
 
     def test_operators_see_the_caller_and_can_disconnect_it(self):
@@ -240,7 +280,10 @@ class Users(RightsCase):
         client = self.connect("seen", node=1)
         client.Write(address=self.address, data=b"abc")
         log = pathlib.Path(self.grid.path("operations.log"))
-        wait_until(lambda: f"addr={self.address:#x} len=3 status=OK who=admin/seen via=node/1\n" in log.read_text(encoding="utf-8"))
+        wait_until(
+            lambda: f"addr={self.address:#x} len=3 status=OK who=admin/seen via=node/1\n"
+            in log.read_text(encoding="utf-8")
+        )
         listed = self.list_clients("admin seen")
         callers = [one for one in listed if one["grpc"]]
         self.assertEqual([(one["node"], one["program"], one["via"]) for one in callers], [(1, "gRPC", None)])
@@ -248,7 +291,10 @@ class Users(RightsCase):
         self.assertEqual({(one["node"], one["via"]) for one in listed if not one["grpc"]}, {(0, "node 1")})
         self.grid.mcomp("clients", "end", "admin/seen")
         ended = {(one["node"], one["connection"]) for one in listed}
-        wait_until(lambda: not ended & {(one["node"], one["connection"]) for one in self.list_clients("admin seen")}, what="the connections to close")
+        wait_until(
+            lambda: not ended & {(one["node"], one["connection"]) for one in self.list_clients("admin seen")},
+            what="the connections to close",
+        )
         wait_until(lambda: attempt(client, "Read", address=self.address, length=3)[0] == Status.OK)
 
 
@@ -258,7 +304,9 @@ class WithoutUsers(GatewayCase):
         with Grid(nodes=2, tls=False, oplog='file = "operations.log"') as grid, Client(grid) as client:
             client.Write(address=MIB - 1, data=b"ab")
             log = pathlib.Path(grid.path("operations.log"))
-            lines = wait_until(lambda: len(found := re.findall("op=txn-write .*", log.read_text(encoding="utf-8"))) >= 2 and found)
+            lines = wait_until(
+                lambda: len(found := re.findall("op=txn-write .*", log.read_text(encoding="utf-8"))) >= 2 and found
+            )
             self.assertEqual({line.split()[-1] for line in lines}, {"via=gateway"})
             self.assertRegex(grid.mcomp("clients").stdout.decode(), r"(?m)^via gateway +gRPC gateway +\d+ +unix ")
 
@@ -267,7 +315,10 @@ class PreviousRelease(RightsCase):
     """Its processes do not know Impersonate, and would serve the gateway as a node."""
 
     def test_no_call_reaches_an_old_process(self):
-        server, snapshot_process = (["/bin/sh", "-c", 'shift; exec "$0" "$@"', build("5ace7b0")] for build in (releases.server, releases.snapshot_process))
+        server, snapshot_process = (
+            ["/bin/sh", "-c", 'shift; exec "$0" "$@"', build("5ace7b0")]
+            for build in (releases.server, releases.snapshot_process)
+        )
         for node in range(2):
             self.grid.kill_snapd(node, signal.SIGTERM)
             self.grid.snapds[node] = self.grid.launch_snapd(node, launcher=snapshot_process)
@@ -277,8 +328,13 @@ class PreviousRelease(RightsCase):
             self.restart_server(old, server)
             self.restart_server(1 - old, [])
             for who in ("nobody", "clerk"):
-                self.assert_all_refused(self.connect(who, 1 - old), too_old | {Status.PERMISSION_DENIED: f"user {who} may not"})
-        self.assertRegex(self.grid.mcomp("doctor", check=False).stdout.decode(), r"hint +versions +node 0 runs mcompd/0\.3\.0, but node 1 runs mcompd/")
+                self.assert_all_refused(
+                    self.connect(who, 1 - old), too_old | {Status.PERMISSION_DENIED: f"user {who} may not"}
+                )
+        self.assertRegex(
+            self.grid.mcomp("doctor", check=False).stdout.decode(),
+            r"hint +versions +node 0 runs mcompd/0\.3\.0, but node 1 runs mcompd/",
+        )
         admin = self.connect(node=1)
         for method in sorted(set(self.requests) - OPEN_TO_ALL - {"DropResource"}):
             with self.subTest(f"{method} by an administrator"):

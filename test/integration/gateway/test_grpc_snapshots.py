@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """TakeSnapshot, ListSnapshots and FetchSnapshot, with a stock gRPC client."""
+
 import contextlib
 import json
 import os
@@ -27,7 +28,9 @@ class SeparateDisks(Grid):
     """Each node has a snapshot directory of its own."""
 
     def config_files(self, text):
-        return dict.fromkeys([self.config, *(self.path(f"machine{node}/mcomp.cfg") for node in range(self.nodes))], text)
+        return dict.fromkeys(
+            [self.config, *(self.path(f"machine{node}/mcomp.cfg") for node in range(self.nodes))], text
+        )
 
     def launch_snapd(self, node=0, arguments=(), launcher=(), pass_fds=(), environment=None):
         common, self.config = self.config, self.path(f"machine{node}/mcomp.cfg")
@@ -40,11 +43,14 @@ class SeparateDisks(Grid):
         return Path(self.path(f"machine{node}/snapshots/{name}"))
 
     def wait_for_copy(self, node, name):
-        wait_until(lambda: self.copy_on(node, name).exists() and not status(self)["files_without_copy"], what="the copies")
+        wait_until(
+            lambda: self.copy_on(node, name).exists() and not status(self)["files_without_copy"], what="the copies"
+        )
 
 
 def take(client):
     """Takes a snapshot. Repeats the call if a round or a process misses its time limit on a slow machine."""
+
     def attempt():
         try:
             return client.TakeSnapshot().snapshot
@@ -52,14 +58,17 @@ def take(client):
             if not late(error.details()) and error.code() not in (Status.UNAVAILABLE, Status.UNKNOWN):
                 raise
             return None
+
     return wait_until(attempt, what="a snapshot")
 
 
 def list_page(client, unreachable=(), **fields):
     """Returns a page of the list. Repeats the call while a slow node counts as unreachable."""
+
     def attempt():
         page = client.ListSnapshots(**fields)
         return page if list(page.unreachable_nodes) == list(unreachable) else None
+
     return wait_until(attempt, what="the lists of the nodes")
 
 
@@ -94,7 +103,9 @@ class SnapshotCase(GatewayCase):
         path = Path(grid.path("fetched.mcsnap"))
         path.write_bytes(content)
         grid.mcomp("snapshot", "verify", path)
-        self.assertTrue(grid.mcomp("snapshot", "read", path, 0, len(data)).stdout == data, "the snapshot has other data")
+        self.assertTrue(
+            grid.mcomp("snapshot", "read", path, 0, len(data)).stdout == data, "the snapshot has other data"
+        )
 
 
 class Contents(SnapshotCase):
@@ -114,9 +125,15 @@ class Contents(SnapshotCase):
 
     def test_empty_sparse_and_full_grids_with_and_without_compression(self):
         for compression in ("none", "zstd"):
-            with Grid(nodes=2, segment_size=2 * MIB + 4096, snapd=True, snapshot=f'interval = 0 compression = "{compression}"') as grid:
+            with Grid(
+                nodes=2, segment_size=2 * MIB + 4096, snapd=True, snapshot=f'interval = 0 compression = "{compression}"'
+            ) as grid:
                 gateways = [self.connect(grid, node) for node in range(2)]
-                for data in (bytes(MIB), (b"x" + bytes(399999)) * 10, random.Random(1).randbytes(3 * MIB) + b"text" * (MIB // 4)):
+                for data in (
+                    bytes(MIB),
+                    (b"x" + bytes(399999)) * 10,
+                    random.Random(1).randbytes(3 * MIB) + b"text" * (MIB // 4),
+                ):
                     grid.mcomp("write", 0, stdin=data)
                     self.check_fetch(grid, data, gateways)
 
@@ -149,7 +166,9 @@ class Resuming(SnapshotCase):
     """Both nodes have a copy of a snapshot that is much larger than the buffers between them and the caller."""
 
     def setUp(self):
-        self.grid = self.enterContext(SeparateDisks(nodes=2, segment_size=5 * MIB, snapd=True, server='stall_timeout = "1h"'))
+        self.grid = self.enterContext(
+            SeparateDisks(nodes=2, segment_size=5 * MIB, snapd=True, server='stall_timeout = "1h"')
+        )
         self.data = fill(self.grid, 10 * MIB)
         self.client = self.connect(self.grid)
         self.take_and_copy()
@@ -168,7 +187,7 @@ class Resuming(SnapshotCase):
         """Flips a bit of the data at this address in a node's copy."""
         path = self.grid.copy_on(node, self.name)
         with open(path, "r+b") as file:
-            file.seek(path.read_bytes().index(self.data[address:address + 32]))
+            file.seek(path.read_bytes().index(self.data[address : address + 32]))
             file.write(bytes([self.data[address] ^ 1]))
 
     def test_any_offset_at_any_node(self):
@@ -178,9 +197,15 @@ class Resuming(SnapshotCase):
             responses = list(other.FetchSnapshot(name=self.name, offset=offset))
             self.assertTrue(join(responses) == whole[offset:], f"wrong bytes from offset {offset}")
             self.assertEqual(responses[0].snapshot.name, self.name)
-            self.assertGreaterEqual(sum(not response.data for response in responses), offset // (2 * MIB), "the stream was silent while skipping")
+            self.assertGreaterEqual(
+                sum(not response.data for response in responses),
+                offset // (2 * MIB),
+                "the stream was silent while skipping",
+            )
         for offset in (len(whole) + 1, (1 << 63) - 1):
-            self.assert_refused(Status.OUT_OF_RANGE, f"has only {len(whole)} bytes", other.FetchSnapshot, name=self.name, offset=offset)
+            self.assert_refused(
+                Status.OUT_OF_RANGE, f"has only {len(whole)} bytes", other.FetchSnapshot, name=self.name, offset=offset
+            )
 
     def test_resume_at_another_node_after_the_machine_has_failed(self):
         stream, received = self.start_fetch()
@@ -189,7 +214,9 @@ class Resuming(SnapshotCase):
         with self.assertRaises(grpc.RpcError):
             for response in stream:
                 received += response.data
-        self.assert_snapshot_of(self.grid, received + fetch(self.connect(self.grid, 1), name=self.name, offset=len(received)), self.data)
+        self.assert_snapshot_of(
+            self.grid, received + fetch(self.connect(self.grid, 1), name=self.name, offset=len(received)), self.data
+        )
 
     def test_the_stream_outlives_its_sources(self):
         stream, received = self.start_fetch()
@@ -219,6 +246,7 @@ class Resuming(SnapshotCase):
             except grpc.RpcError as error:
                 self.assertEqual(error.code(), Status.DATA_LOSS, error.details())
                 return None
+
         self.assert_snapshot_of(self.grid, wait_until(uses_both_copies), self.data)
         self.assertIn("one copy is damaged", self.grid.servers[0].log())
         self.damage(0, 7 * MIB)
@@ -237,6 +265,7 @@ class Resuming(SnapshotCase):
                 return stream
             self.take_and_copy()  # the gateway gave up before the processes were back
             return None
+
         failed = wait_until(delete_during_a_fetch)
         self.assert_refused(Status.NOT_FOUND, "was deleted during the fetch", lambda: failed)
 
@@ -248,7 +277,9 @@ class Resuming(SnapshotCase):
         stalled.append(self.start_fetch()[0])
         if not sanitized():
             self.assertLess(own_memory_bytes(server) - before, FETCHES_PER_USER * 7 * MIB)
-        self.assert_refused(Status.RESOURCE_EXHAUSTED, "already has 8 calls of FetchSnapshot", self.client.FetchSnapshot)
+        self.assert_refused(
+            Status.RESOURCE_EXHAUSTED, "already has 8 calls of FetchSnapshot", self.client.FetchSnapshot
+        )
         stalled[0].cancel()
 
         def is_admitted():
@@ -257,6 +288,7 @@ class Resuming(SnapshotCase):
             except grpc.RpcError as error:
                 self.assertEqual(error.code(), Status.RESOURCE_EXHAUSTED)
                 return None
+
         wait_until(is_admitted, what="the cancelled call to end")
 
     def test_shutdown_ends_fetches_that_wait_for_the_caller_or_for_a_node(self):
@@ -282,7 +314,10 @@ class Listing(SnapshotCase):
             self.assertEqual(list(list_page(client).snapshots), [])
             taken = [take(client) for _ in range(5)][::-1]
             grid.wait_for_copy(1, taken[0].name)
-            self.assertEqual([file["file"] for file in json.loads(grid.mcomp("snapshot", "list", "--json").stdout)], [one.name for one in taken])
+            self.assertEqual(
+                [file["file"] for file in json.loads(grid.mcomp("snapshot", "list", "--json").stdout)],
+                [one.name for one in taken],
+            )
             whole = list_page(client, page_size=5)
             self.assertEqual((list(whole.snapshots), whole.next_page_token), (taken, ""))
 
@@ -301,8 +336,15 @@ class Listing(SnapshotCase):
 
             grid.kill_snapd(0)
             self.assertEqual(list(list_page(client, unreachable=[0], page_size=1).snapshots), [newer])
-            self.assert_refused(Status.INVALID_ARGUMENT, "page_size .* at most 1000", client.ListSnapshots, page_size=1001)
-            self.assert_refused(Status.INVALID_ARGUMENT, "page_token is not valid", client.ListSnapshots, page_token=first.next_page_token[:-2])
+            self.assert_refused(
+                Status.INVALID_ARGUMENT, "page_size .* at most 1000", client.ListSnapshots, page_size=1001
+            )
+            self.assert_refused(
+                Status.INVALID_ARGUMENT,
+                "page_token is not valid",
+                client.ListSnapshots,
+                page_token=first.next_page_token[:-2],
+            )
 
 
 class Errors(SnapshotCase):
@@ -314,7 +356,9 @@ class Errors(SnapshotCase):
             absent = f"{grid.name}-0000ff00-20260203T101112Z.mcsnap"
             self.assert_refused(Status.NOT_FOUND, "ListSnapshots shows", client.FetchSnapshot, name=absent)
             for invalid in ("newest", "@1", f"../{name}", f"{name}\0", "x" * 300):
-                self.assert_refused(Status.INVALID_ARGUMENT, "name is not that of a snapshot", client.FetchSnapshot, name=invalid)
+                self.assert_refused(
+                    Status.INVALID_ARGUMENT, "name is not that of a snapshot", client.FetchSnapshot, name=invalid
+                )
             self.assert_refused(Status.INVALID_ARGUMENT, "offset requires name", client.FetchSnapshot, offset=1)
             os.truncate(os.path.join(directory(grid), take(client).name), 100)
             self.assert_refused(Status.DATA_LOSS, f"to use the one before it, name {name}", client.FetchSnapshot)
@@ -329,25 +373,38 @@ class Errors(SnapshotCase):
                 self.assert_refused(Status.FAILED_PRECONDITION, "give each node a snapshot_address", method)
 
     def test_a_process_that_cannot_impersonate_gets_no_other_request(self):
-        with Grid(snapd=True, start=False, tls=False) as grid, socket.create_server(("127.0.0.1", grid.snapshot_port())) as old_process:
+        with (
+            Grid(snapd=True, start=False, tls=False) as grid,
+            socket.create_server(("127.0.0.1", grid.snapshot_port())) as old_process,
+        ):
             grid.start()
             old_process.settimeout(PATIENCE_S)
             call = self.connect(grid).start("TakeSnapshot")
             with old_process.accept()[0] as connection:
                 received = connection.recv(4096)
-                request = decode("Request", received[take_varint(received, 0)[1]:], SCHEMA)
+                request = decode("Request", received[take_varint(received, 0)[1] :], SCHEMA)
                 self.assertIn("impersonate", request)
-                connection.sendall(frame(encode("Response", {"id": request["id"], "status": STATUS["UNIMPLEMENTED"]}, SCHEMA)))
+                connection.sendall(
+                    frame(encode("Response", {"id": request["id"], "status": STATUS["UNIMPLEMENTED"]}, SCHEMA))
+                )
                 self.assertEqual(connection.recv(4096), b"")
-            self.assert_refused(Status.UNIMPLEMENTED, "node 0 runs an older version: upgrade the servers first", call.result)
+            self.assert_refused(
+                Status.UNIMPLEMENTED, "node 0 runs an older version: upgrade the servers first", call.result
+            )
 
     def test_each_method_has_the_rights_of_its_caller(self):
         with Grid(nodes=2, snapd=True, tls=True, start=False) as grid:
-            users = {"reader": 'read = "all"', "operator": "snapshots = true", "backup": 'snapshots = true  read = "all"'}
+            users = {
+                "reader": 'read = "all"',
+                "operator": "snapshots = true",
+                "backup": 'snapshots = true  read = "all"',
+            }
             grid.write_config(**{f'user "{name}"': rights for name, rights in users.items()})
             grid.start()
             grid.start_snapd()
-            reader, operator, backup = (self.connect(grid, 1, certificate=grid.authorities[grid.name].user(name)) for name in users)
+            reader, operator, backup = (
+                self.connect(grid, 1, certificate=grid.authorities[grid.name].user(name)) for name in users
+            )
             data = fill(grid, 2 * MIB)
             snapshot = take(operator)
             self.assertEqual(list(list_page(operator).snapshots), [snapshot])
@@ -371,10 +428,17 @@ class SlowSnapshots(SnapshotCase):
                     return False
                 self.assertEqual(list(list_page(client).snapshots), [])
                 return not any(call.done() for call in calls)
+
             wait_until(lists_during_a_snapshot, what="the collection")
             self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
             errors = [call.exception() for call in calls]
-            self.assertTrue(any(late(error.details()) or (error.code() == Status.UNKNOWN and not is_not_applied(error)) for error in errors), errors)
+            self.assertTrue(
+                any(
+                    late(error.details()) or (error.code() == Status.UNKNOWN and not is_not_applied(error))
+                    for error in errors
+                ),
+                errors,
+            )
 
 
 if __name__ == "__main__":

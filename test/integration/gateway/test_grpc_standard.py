@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The standard services of gRPC: health and reflection."""
+
 import queue
 import signal
 
@@ -18,14 +19,21 @@ PATIENT = {"timeout": PATIENCE_S, "wait_for_ready": True}
 
 def call_health(channel, method, service):
     kind = channel.unary_stream if method == "Watch" else channel.unary_unary
-    stub = kind(f"/grpc.health.v1.Health/{method}", health.HealthCheckRequest.SerializeToString, health.HealthCheckResponse.FromString)
+    stub = kind(
+        f"/grpc.health.v1.Health/{method}",
+        health.HealthCheckRequest.SerializeToString,
+        health.HealthCheckResponse.FromString,
+    )
     return stub(health.HealthCheckRequest(service=service), **PATIENT)
 
 
 def call_reflection(channel, requests, version="v1"):
     """Returns the stream of responses. Each request is a dictionary of fields."""
-    stub = channel.stream_stream(f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
-                                 reflection.ServerReflectionRequest.SerializeToString, reflection.ServerReflectionResponse.FromString)
+    stub = channel.stream_stream(
+        f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
+        reflection.ServerReflectionRequest.SerializeToString,
+        reflection.ServerReflectionResponse.FromString,
+    )
     return stub((reflection.ServerReflectionRequest(**fields) for fields in requests), **PATIENT)
 
 
@@ -40,7 +48,9 @@ class Health(GatewayCase):
             grid.kill(1)
             for service in ("", SERVICE.full_name):
                 self.assertEqual(call_health(channel, "Check", service).status, SERVING)
-            self.assert_refused(Status.NOT_FOUND, "no such service", lambda: call_health(channel, "Check", SERVICE.full_name + "2"))
+            self.assert_refused(
+                Status.NOT_FOUND, "no such service", lambda: call_health(channel, "Check", SERVICE.full_name + "2")
+            )
             self.assertEqual(channel.unary_unary("/grpc.health.v1.Health/Check")(b"", **PATIENT), b"\x08\x01")
 
     def test_watch_reports_the_shutdown(self):
@@ -49,13 +59,20 @@ class Health(GatewayCase):
             self.assertEqual([next(watch).status for watch in watches], [SERVING, SERVING, SERVICE_UNKNOWN, SERVING])
             watches.pop().cancel()
             grid.servers[0].kill(signal.SIGTERM)
-            self.assertEqual([[response.status for response in watch] for watch in watches], [[NOT_SERVING], [NOT_SERVING], []])
+            self.assertEqual(
+                [[response.status for response in watch] for watch in watches], [[NOT_SERVING], [NOT_SERVING], []]
+            )
             self.assertEqual(grid.servers[0].wait(), 0)
 
     def test_node_certificate_may_check_health_only(self):
-        with Grid(tls=True) as grid, open_channel(grid, grid.port(), grid.authorities[grid.name].certificate("node-0")) as channel:
+        with (
+            Grid(tls=True) as grid,
+            open_channel(grid, grid.port(), grid.authorities[grid.name].certificate("node-0")) as channel,
+        ):
             self.assertEqual(call_health(channel, "Check", "").status, SERVING)
-            self.assert_refused(Status.PERMISSION_DENIED, "node", lambda: call_reflection(channel, [{"list_services": ""}]))
+            self.assert_refused(
+                Status.PERMISSION_DENIED, "node", lambda: call_reflection(channel, [{"list_services": ""}])
+            )
 
 
 class Reflection(GatewayCase):
@@ -85,24 +102,53 @@ class Reflection(GatewayCase):
 
     def test_api_is_served_as_written(self):
         file = file_of(self.ask(file_by_filename="mcomp/api/v1/api.proto"))
-        self.assertEqual([method.name for method in file.service[0].method], [method.name for method in SERVICE.methods])
+        self.assertEqual(
+            [method.name for method in file.service[0].method], [method.name for method in SERVICE.methods]
+        )
         (request,) = (message for message in file.message_type if message.name == "AcquireLockRequest")
         self.assertEqual(request.field[0].type, descriptor_pb2.FieldDescriptorProto.TYPE_STRING)
-        self.assertTrue(any("Acquires a lock" in location.leading_comments for location in file.source_code_info.location))
+        self.assertTrue(
+            any("Acquires a lock" in location.leading_comments for location in file.source_code_info.location)
+        )
 
     def test_symbols(self):
-        for symbol in ("HealthCheckRequest", "HealthCheckRequest.service", "Health.Check", "HealthCheckResponse.ServingStatus", "HealthCheckResponse.SERVING"):
-            self.assertEqual(file_of(self.ask(file_containing_symbol=f"grpc.health.v1.{symbol}")).name, "grpc/health/v1/health.proto")
-        for symbol in ("", "grpc.health.v1", "grpc.health.v1.", "grpc.health.v1.Healt", "grpc.health.v1.Health.", "grpc.health.v1.Health.Check.x", "Health"):
-            self.assertEqual(self.ask(file_containing_symbol=symbol).error_response.error_code, Status.NOT_FOUND.value[0], symbol)
+        for symbol in (
+            "HealthCheckRequest",
+            "HealthCheckRequest.service",
+            "Health.Check",
+            "HealthCheckResponse.ServingStatus",
+            "HealthCheckResponse.SERVING",
+        ):
+            self.assertEqual(
+                file_of(self.ask(file_containing_symbol=f"grpc.health.v1.{symbol}")).name, "grpc/health/v1/health.proto"
+            )
+        for symbol in (
+            "",
+            "grpc.health.v1",
+            "grpc.health.v1.",
+            "grpc.health.v1.Healt",
+            "grpc.health.v1.Health.",
+            "grpc.health.v1.Health.Check.x",
+            "Health",
+        ):
+            self.assertEqual(
+                self.ask(file_containing_symbol=symbol).error_response.error_code, Status.NOT_FOUND.value[0], symbol
+            )
 
     def test_errors_do_not_end_the_stream(self):
         value = "mcomp.api.v1.Value"
-        requests = [{"file_by_filename": "other.proto"}, {"file_containing_extension": {"containing_type": value, "extension_number": 9}},
-                    {"all_extension_numbers_of_type": "other"}, {}, {"all_extension_numbers_of_type": value}]
+        requests = [
+            {"file_by_filename": "other.proto"},
+            {"file_containing_extension": {"containing_type": value, "extension_number": 9}},
+            {"all_extension_numbers_of_type": "other"},
+            {},
+            {"all_extension_numbers_of_type": value},
+        ]
         responses = list(call_reflection(self.channel, requests))
         expected = [Status.NOT_FOUND] * 3 + [Status.INVALID_ARGUMENT, Status.OK]
-        self.assertEqual([response.error_response.error_code for response in responses], [status.value[0] for status in expected])
+        self.assertEqual(
+            [response.error_response.error_code for response in responses], [status.value[0] for status in expected]
+        )
         self.assertEqual(responses[-1].all_extension_numbers_response.base_type_name, value)
 
     def test_stream_without_requests_ends(self):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The gateway's connections: which ones it gets, its limits, its answers to bad requests, and its shutdown."""
+
 import contextlib
 import signal
 import unittest
@@ -42,7 +43,9 @@ class TransportCase(unittest.TestCase):
         return stack.enter_context(context)
 
     def open(self, port, **options):
-        """Returns a connection that has reached the gateway. The server closes one whose preface is late, or that arrives before the gateway has opened."""
+        """Returns a connection that has reached the gateway. The server closes one whose preface is late, or that
+        arrives before the gateway has opened."""
+
         def attempt():
             with contextlib.ExitStack() as stack, contextlib.suppress(AssertionError):
                 connection = stack.enter_context(Http2(port, **options))
@@ -50,6 +53,7 @@ class TransportCase(unittest.TestCase):
                 self.keep(stack.pop_all())
                 return connection
             return None
+
         return wait_until(attempt, what="a connection to the gateway")
 
     def connect(self, port, **options):
@@ -73,6 +77,7 @@ class TransportCase(unittest.TestCase):
                 response = connection.responses[connection.start(HEALTH, EMPTY)]
                 goaway = connection.until_closed()
             return response.ended and goaway and (response, goaway)
+
         response, goaway = wait_until(gets_answer)
         self.assert_rejected(response, status, text)
         self.assertIn(text, goaway.text)
@@ -94,26 +99,35 @@ class Requests(TransportCase):
     def test_malformed_requests_fail_alone(self):
         write = write_request(b"never", 64)
         for fields, body, *expected in (
-                ({":method": "GET"}, write, Status.INTERNAL, "POST", "405"),
-                ({"content-type": "application/json"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
-                ({"content-type": "application/grpc-web"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
-                ({"content-type": None}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
-                ({"grpc-encoding": "gzip"}, write, Status.UNIMPLEMENTED, "compression"),
-                ({"grpc-timeout": "soon"}, write, Status.INTERNAL, "grpc-timeout"),
-                ({"grpc-timeout": "0n"}, write, Status.DEADLINE_EXCEEDED, "deadline"),
-                ({"x-large": "x" * 16384}, write, Status.RESOURCE_EXHAUSTED, "headers"),
-                ({":path": "/" + "x" * 1000}, write, Status.UNIMPLEMENTED, "long name"),
-                ({":path": "/100%ä"}, write, Status.UNIMPLEMENTED, "/100%"),
-                ({}, b"\1" + write[1:], Status.INTERNAL, "compressed"),
-                ({}, b"", Status.UNIMPLEMENTED, "has none"),
-                ({}, write + write, Status.UNIMPLEMENTED, "several"),
-                ({}, write[:3], Status.INTERNAL, "middle of a message"),
-                ({}, write[:-1], Status.INTERNAL, "middle of a message"),
-                ({}, message(b"", announced=2 ** 32 - 1), Status.RESOURCE_EXHAUSTED, "4 MiB")):
+            ({":method": "GET"}, write, Status.INTERNAL, "POST", "405"),
+            ({"content-type": "application/json"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
+            ({"content-type": "application/grpc-web"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
+            ({"content-type": None}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
+            ({"grpc-encoding": "gzip"}, write, Status.UNIMPLEMENTED, "compression"),
+            ({"grpc-timeout": "soon"}, write, Status.INTERNAL, "grpc-timeout"),
+            ({"grpc-timeout": "0n"}, write, Status.DEADLINE_EXCEEDED, "deadline"),
+            ({"x-large": "x" * 16384}, write, Status.RESOURCE_EXHAUSTED, "headers"),
+            ({":path": "/" + "x" * 1000}, write, Status.UNIMPLEMENTED, "long name"),
+            ({":path": "/100%ä"}, write, Status.UNIMPLEMENTED, "/100%"),
+            ({}, b"\1" + write[1:], Status.INTERNAL, "compressed"),
+            ({}, b"", Status.UNIMPLEMENTED, "has none"),
+            ({}, write + write, Status.UNIMPLEMENTED, "several"),
+            ({}, write[:3], Status.INTERNAL, "middle of a message"),
+            ({}, write[:-1], Status.INTERNAL, "middle of a message"),
+            ({}, message(b"", announced=2**32 - 1), Status.RESOURCE_EXHAUSTED, "4 MiB"),
+        ):
             with self.subTest(expected[1]):
                 self.assert_rejected(self.connection.call(WRITE, body, fields=fields), *expected)
-        fields = {"content-type": "application/grpc+proto", "grpc-encoding": "identity", "x-large": "x" * 15000, **PATIENT}
-        self.assertEqual(self.connection.call(READ, read_request(5, 64), fields=fields).data, message(api.ReadResponse(data=bytes(5)).SerializeToString()))
+        fields = {
+            "content-type": "application/grpc+proto",
+            "grpc-encoding": "identity",
+            "x-large": "x" * 15000,
+            **PATIENT,
+        }
+        self.assertEqual(
+            self.connection.call(READ, read_request(5, 64), fields=fields).data,
+            message(api.ReadResponse(data=bytes(5)).SerializeToString()),
+        )
 
     def test_an_oversized_request_is_answered_at_its_prefix(self):
         response = self.connection.call(WRITE, message(b"", announced=4 * MIB), end=False)
@@ -121,8 +135,14 @@ class Requests(TransportCase):
         self.connection.read_until(lambda: response.reset == 0)
 
     def test_a_stock_client_learns_what_is_wrong(self):
-        with Client(self.grid) as client, Client(self.grid, options=[("grpc.default_compression_algorithm", 2)]) as compressing:
-            for caller, data, status in ((client, bytes(5 * MIB), Status.RESOURCE_EXHAUSTED), (compressing, bytes(1000), Status.UNIMPLEMENTED)):
+        with (
+            Client(self.grid) as client,
+            Client(self.grid, options=[("grpc.default_compression_algorithm", 2)]) as compressing,
+        ):
+            for caller, data, status in (
+                (client, bytes(5 * MIB), Status.RESOURCE_EXHAUSTED),
+                (compressing, bytes(1000), Status.UNIMPLEMENTED),
+            ):
                 with self.assertRaises(grpc.RpcError) as caught:
                     caller.Write(address=0, data=data)
                 self.assertEqual(caught.exception.code(), status, caught.exception.details())
@@ -130,12 +150,15 @@ class Requests(TransportCase):
     def test_the_preface_may_arrive_in_pieces(self):
         with Http2(self.grid.port(), greet=False) as slow:
             for at in range(0, len(slow.greeting), 5):
-                slow.send(slow.greeting[at:at + 5])
+                slow.send(slow.greeting[at : at + 5])
                 self.assert_serves(self.connection)
             slow.ping()
 
     def test_the_unix_socket_does_not_serve_grpc(self):
-        with wire.Connection(self.grid.port(), tls=False) as native, wire.Connection([native.hello["unix_socket"]], hello=False, tls=False) as local:
+        with (
+            wire.Connection(self.grid.port(), tls=False) as native,
+            wire.Connection([native.hello["unix_socket"]], hello=False, tls=False) as local,
+        ):
             local.raw(self.connection.greeting + bytes(100))
             self.assertEqual(local.until_closed()[0]["status"], "UNAUTHENTICATED")
 
@@ -148,11 +171,13 @@ class Requests(TransportCase):
         block = http2.header_block(HEALTH)
         bomb = block + b"\x40" + http2.hpack_string("x-bomb") + http2.hpack_string("x" * 4000) + b"\xbe" * 10000
         before = own_memory_bytes(self.grid.servers[0].pid)
-        for name, opening, flood in (("continuations", frame(http2.HEADERS, 0, 1, block), frame(http2.CONTINUATION, 0, 1) * 1000),
-                                     ("pings", b"", frame(http2.PING, 0, 0, bytes(8)) * 5000),
-                                     ("settings", b"", frame(http2.SETTINGS, 0, 0) * 5000),
-                                     ("header bomb", http2.header_frames(1, bomb), b""),
-                                     ("data without a stream", b"", frame(http2.DATA, 0, 0, bytes(1000)) * 100)):
+        for name, opening, flood in (
+            ("continuations", frame(http2.HEADERS, 0, 1, block), frame(http2.CONTINUATION, 0, 1) * 1000),
+            ("pings", b"", frame(http2.PING, 0, 0, bytes(8)) * 5000),
+            ("settings", b"", frame(http2.SETTINGS, 0, 0) * 5000),
+            ("header bomb", http2.header_frames(1, bomb), b""),
+            ("data without a stream", b"", frame(http2.DATA, 0, 0, bytes(1000)) * 100),
+        ):
             with self.subTest(name), Http2(self.grid.port()) as hostile:
                 hostile.send(opening)
                 hostile.send(flood * 4)
@@ -173,7 +198,10 @@ class Limits(TransportCase):
     def test_a_stalled_request_fails_and_an_idle_connection_is_closed(self):
         with Grid(server='stall_timeout = "100ms"', tls=False) as grid:
             connection = self.open(grid.port())
-            for stream in [connection.start(WRITE, body, end=False) for body in (b"", b"\0\0", write_request(b"x")[:-1], write_request(b"x"))]:
+            for stream in [
+                connection.start(WRITE, body, end=False)
+                for body in (b"", b"\0\0", write_request(b"x")[:-1], write_request(b"x"))
+            ]:
                 self.assert_rejected(connection.response(stream), Status.DEADLINE_EXCEEDED, "stall_timeout")
         with Grid(server='idle_timeout = "100ms"', tls=False) as grid:
             self.assertIn("idle_timeout", self.open(grid.port()).until_closed().text)
@@ -194,22 +222,33 @@ class Limits(TransportCase):
             self.assertEqual(other.call(READ, read_request(MIB), fields=PATIENT).status, 0)
             self.assertEqual(self.connect(grid.port()).call(READ, read_request(100), fields=PATIENT).status, 0)
             grid.mcomp("write", "0", stdin=bytes(4 * MIB))
-            wait_until(lambda: other.call(WRITE, write_request(bytes(3 * MIB)), fields=PATIENT).status == 0, what="unread responses to be dropped")
+            wait_until(
+                lambda: other.call(WRITE, write_request(bytes(3 * MIB)), fields=PATIENT).status == 0,
+                what="unread responses to be dropped",
+            )
 
     def test_announced_requests_do_not_keep_memory_from_others(self):
         with Grid(segment_size="8MiB", server='max_buffers = "32MiB" stall_timeout = "1h"', tls=False) as grid:
             hostile, other = self.connect(grid.port()), self.connect(grid.port())
             streams = [hostile.start(WRITE, message(b"x", announced=4 * MIB - 1), end=False) for _ in range(100)]
             hostile.read_until(lambda: sum(hostile.responses[stream].ended for stream in streams) >= 97)
-            self.assert_rejected(next(filter(lambda response: response.ended, map(hostile.responses.get, streams))), Status.RESOURCE_EXHAUSTED, "buffers")
+            self.assert_rejected(
+                next(filter(lambda response: response.ended, map(hostile.responses.get, streams))),
+                Status.RESOURCE_EXHAUSTED,
+                "buffers",
+            )
             self.assert_serves(other)
-            wait_until(lambda: other.call(WRITE, write_request(bytes(3 * MIB)), fields=PATIENT).status == 0, what="stalled requests to be dropped")
+            wait_until(
+                lambda: other.call(WRITE, write_request(bytes(3 * MIB)), fields=PATIENT).status == 0,
+                what="stalled requests to be dropped",
+            )
 
     def test_connections_have_their_own_limit_and_are_shared(self):
         with Grid(server="max_connections = 4", tls=False) as grid:
             first = [self.connect(grid.port()) for _ in range(4)]
             self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_connections", grid.port())
-            self.assertEqual(first[0].call(READ, read_request(8), fields=PATIENT).status, 0)  # needs a native connection
+            # needs a native connection
+            self.assertEqual(first[0].call(READ, read_request(8), fields=PATIENT).status, 0)
 
             def fill_native_slots():
                 try:
@@ -217,6 +256,7 @@ class Limits(TransportCase):
                 except (wire.Malformed, wire.Closed, OSError):
                     return True
                 return False
+
             wait_until(fill_native_slots)
             self.connect(grid.port(), source="127.0.0.2")
 
@@ -225,6 +265,7 @@ class Limits(TransportCase):
                     with contextlib.suppress(AssertionError):
                         connection.ping()
                 return [connection for connection in first if connection.closed]
+
             self.assertIn("another user needs", wait_until(find_evicted)[0].goaways[-1].text)
 
     def test_the_gateway_can_be_switched_off(self):
@@ -239,7 +280,9 @@ class Security(TransportCase):
     @staticmethod
     def reload(grid, users, revoked=""):
         sections = {f'user "{name}"': 'read = "all"' for name in users}
-        grid.write_config(security=grid.security(grid.name) + (f' revoked = "{revoked}"' if revoked else ""), **sections)
+        grid.write_config(
+            security=grid.security(grid.name) + (f' revoked = "{revoked}"' if revoked else ""), **sections
+        )
         if grid.servers:
             grid.servers[0].kill(signal.SIGHUP)
 
@@ -249,7 +292,9 @@ class Security(TransportCase):
             ana, bo, late = authority.user("ana"), authority.user("bo"), authority.user("late", last_day=2)
             self.reload(grid, ["ana", "bo", "late"])
             grid.start()
-            of_ana, of_bo, of_late = (self.connect(port, certificate=user, alpn=("grpc-exp", "h2")) for user in (ana, bo, late))
+            of_ana, of_bo, of_late = (
+                self.connect(port, certificate=user, alpn=("grpc-exp", "h2")) for user in (ana, bo, late)
+            )
             admin = self.connect(port, certificate=authority.certificate("admin-test"), alpn=())
             self.assertEqual(of_ana.socket.selected_alpn_protocol(), "h2")
             self.assert_refused(Status.UNAUTHENTICATED, "only connections with TLS. Give the gRPC client", port)
@@ -261,6 +306,7 @@ class Security(TransportCase):
                     status = client.start("GetGrid").code()
                 self.assertIn(status, (Status.UNAUTHENTICATED, Status.UNAVAILABLE))
                 return status == Status.UNAUTHENTICATED
+
             wait_until(stock_client_learns_why)
 
             self.reload(grid, ["bo", "late"])
@@ -282,13 +328,15 @@ class Lifecycle(TransportCase):
             grid.servers[1].kill(signal.SIGSTOP)
             self.addCleanup(grid.servers[1].process.send_signal, signal.SIGCONT)
             write = connection.start(WRITE, write_request(b"b", MIB), fields=PATIENT)
-            lookup = connection.start(SERVICE + "Get", message(api.GetRequest(dictionary="d", key="k").SerializeToString()), fields=PATIENT)
+            lookup = connection.start(
+                SERVICE + "Get", message(api.GetRequest(dictionary="d", key="k").SerializeToString()), fields=PATIENT
+            )
             connection.ping()
             grid.servers[0].kill(signal.SIGTERM)
             goaway = connection.until_closed()
             exit_code = grid.servers[0].wait()
             grid.servers[1].kill(signal.SIGCONT)
-            self.assertEqual((exit_code, connection.goaways[0].last_stream, goaway.last_stream), (0, 2 ** 31 - 1, lookup))
+            self.assertEqual((exit_code, connection.goaways[0].last_stream, goaway.last_stream), (0, 2**31 - 1, lookup))
             self.assertEqual(connection.responses[write].status, code(Status.UNKNOWN))
             self.assertNotIn("mcomp-outcome", connection.responses[write].blocks[0])
             self.assert_rejected(connection.responses[lookup], Status.UNAVAILABLE, "shut")
@@ -305,6 +353,7 @@ class Lifecycle(TransportCase):
             self.assertEqual(grid.servers[0].wait(), 0)
             grid.restart()
             return connection.responses[stream].ended and connection.responses[stream].status == 0
+
         with Grid(tls=False) as grid:
             wait_until(finishes_its_call)
             self.assertEqual(grid.mcomp("read", "0", "4").stdout, b"last")
@@ -329,7 +378,9 @@ class Lifecycle(TransportCase):
             self.assertEqual(caught.exception.code(), Status.UNAVAILABLE)
             grid.start(0, 1)
             grid.wait_until_joined(added)
-            self.assertEqual(self.connect(grid.port(added)).call(WRITE, write_request(b"x", 2 * MIB), fields=PATIENT).status, 0)
+            self.assertEqual(
+                self.connect(grid.port(added)).call(WRITE, write_request(b"x", 2 * MIB), fields=PATIENT).status, 0
+            )
 
     def test_a_node_that_waits_for_recovery_serves_the_data_of_others(self):
         with Grid(nodes=2, tls=False) as grid:
@@ -338,7 +389,9 @@ class Lifecycle(TransportCase):
             grid.restart(0)
             connection = self.connect(grid.port(0))
             self.assertEqual(connection.call(READ, read_request(4, MIB), fields=PATIENT).data[-4:], b"safe")
-            self.assertNotEqual(connection.call(READ, read_request(4, MIB - 4), fields={"grpc-timeout": "300m"}).status, 0)
+            self.assertNotEqual(
+                connection.call(READ, read_request(4, MIB - 4), fields={"grpc-timeout": "300m"}).status, 0
+            )
 
 
 if __name__ == "__main__":

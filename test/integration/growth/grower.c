@@ -3,14 +3,15 @@
  *
  *  usage: grower CONFIG NAME [keys=N] [bytes=N] [long=N] [rate=N] [check=1]
  *
- *      keys   stop after this many, instead of when the grid is full. A second run stores the same keys again, and may get further
+ *      keys   stop after this many, instead of when the grid is full. A second run stores the same keys again, and may
+ *             get further
  *      bytes  length of the values; default 3000
  *      long   make every Nth value a long one
  *      rate   puts per second; default as fast as possible
  *      check  run counters, transactions, scans and counts all the while
  *
- *  Prints a line of JSON when the puts are done. The checks go on until standard input closes; then all values are verified, and a second line follows.
- *  Any failed call or wrong result ends the program with status 1. */
+ *  Prints a line of JSON when the puts are done. The checks go on until standard input closes; then all values are
+ *  verified, and a second line follows. Any failed call or wrong result ends the program with status 1. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -28,7 +29,8 @@
 #define COUNTERS 64u
 #define KEYS_MAX (UINT64_C(1) << 25)
 #define LONG_BYTES 20000u
-#define MOVED_PER_PUT_MAX 32u /* entries that one put moves to another block, if values have 3000 bytes and counters are few */
+/* entries that one put moves to another block, if values have 3000 bytes and counters are few */
+#define MOVED_PER_PUT_MAX 32u
 #define TIMEOUT_MS 300000u
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -63,7 +65,8 @@ static struct client open_client(void)
 {
     struct client client;
     struct mcomp_error error;
-    const struct mcomp_options patient = {.connect_timeout_ms = TIMEOUT_MS}; /* On a busy machine, concurrent TLS handshakes take seconds. */
+    /* On a busy machine, concurrent TLS handshakes take seconds. */
+    const struct mcomp_options patient = {.connect_timeout_ms = TIMEOUT_MS};
     CALL(mcomp_open(&client.grid, options.config, &patient, &error));
     CALL(mcomp_dict_open(client.grid, options.name, NULL, &client.dict, TIMEOUT_MS, &error));
     return client;
@@ -100,7 +103,8 @@ static void wait_until_due(uint64_t due_ns)
     pthread_mutex_unlock(&lock);
 }
 
-/** Waits while the writer is far ahead of another. A second run with somewhat more keys then stores all keys of the first again. */
+/** Waits while the writer is far ahead of another. A second run with somewhat more keys then stores all keys of the
+ *  first again. */
 static void wait_for_other_writers(const struct writer *writer)
 {
     for (uint32_t i = 0; i < WRITERS; i++)
@@ -121,8 +125,9 @@ static void *run_writer(void *arg)
         if (options.rate)
             wait_until_due(start_ns + number * SECOND_NS / options.rate);
         uint64_t begin_ns = clock_mono_ns();
-        enum mcomp_status status = mcomp_dict_put(client.dict, key, format_key(key, 'k', number), mcomp_bytes(MCOMP_VALUE_DATA, value, bytes), 0,
-                                                  MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, &error);
+        enum mcomp_status status =
+            mcomp_dict_put(client.dict, key, format_key(key, 'k', number), mcomp_bytes(MCOMP_VALUE_DATA, value, bytes),
+                           0, MCOMP_PUT_ALWAYS, NULL, TIMEOUT_MS, &error);
         uint64_t took_ns = clock_mono_ns() - begin_ns;
         if (status == MCOMP_RESOURCE_EXHAUSTED) {
             writer->refusal = error;
@@ -148,13 +153,16 @@ static void add_in_transaction(struct client *client, uint32_t first, uint32_t s
     struct mcomp_txn *txn;
     char key[32];
     CALL(mcomp_txn_begin(client->grid, &txn, &error));
-    CALL(mcomp_txn_dict_add(txn, client->dict, key, format_key(key, 'c', first), mcomp_integer(1), 0, &sums[0], &error));
-    CALL(mcomp_txn_dict_add(txn, client->dict, key, format_key(key, 'c', second), mcomp_integer(1), 0, &sums[1], &error));
+    CALL(
+        mcomp_txn_dict_add(txn, client->dict, key, format_key(key, 'c', first), mcomp_integer(1), 0, &sums[0], &error));
+    CALL(mcomp_txn_dict_add(txn, client->dict, key, format_key(key, 'c', second), mcomp_integer(1), 0, &sums[1],
+                            &error));
     CALL(mcomp_txn_commit(txn, TIMEOUT_MS, NULL, &error));
     mcomp_txn_end(txn);
     expected[first]++;
     expected[second]++;
-    REQUIRE(sums[0].integer == expected[first] && sums[1].integer == expected[second], "a transaction on counters %u and %u has wrong sums", first, second);
+    REQUIRE(sums[0].integer == expected[first] && sums[1].integer == expected[second],
+            "a transaction on counters %u and %u has wrong sums", first, second);
     mcomp_value_free(&sums[0]);
     mcomp_value_free(&sums[1]);
 }
@@ -168,12 +176,15 @@ static void *run_counters(void *arg)
     char key[32];
     for (uint32_t round = 0; !is_stopping; round++) {
         uint32_t counter = round % COUNTERS, other = (counter + 1 + round / COUNTERS % (COUNTERS - 1)) % COUNTERS;
-        CALL(mcomp_dict_add(client.dict, key, format_key(key, 'c', counter), mcomp_integer(1), 0, &value, TIMEOUT_MS, &error));
+        CALL(mcomp_dict_add(client.dict, key, format_key(key, 'c', counter), mcomp_integer(1), 0, &value, TIMEOUT_MS,
+                            &error));
         expected[counter]++;
-        REQUIRE(value.integer == expected[counter], "counter %u is %" PRId64 ", not %" PRId64, counter, value.integer, expected[counter]);
+        REQUIRE(value.integer == expected[counter], "counter %u is %" PRId64 ", not %" PRId64, counter, value.integer,
+                expected[counter]);
         add_in_transaction(&client, counter, other, expected);
         CALL(mcomp_dict_get(client.dict, key, format_key(key, 'c', other), &value, TIMEOUT_MS, &error));
-        REQUIRE(value.integer == expected[other], "counter %u reads as %" PRId64 ", not %" PRId64, other, value.integer, expected[other]);
+        REQUIRE(value.integer == expected[other], "counter %u reads as %" PRId64 ", not %" PRId64, other, value.integer,
+                expected[other]);
         additions += 3;
     }
     mcomp_value_free(&value);
@@ -197,7 +208,9 @@ static int visit_entry(void *arg, const struct mcomp_dict_entry *entry)
     REQUIRE(bit < KEYS_MAX + COUNTERS && !(scan->seen[bit / 8] & 1u << bit % 8), "a scan returned %s twice", key);
     scan->seen[bit / 8] |= (uint8_t)(1u << bit % 8);
     if (key[0] == 'k' && !scan->only_keys)
-        REQUIRE(entry->value.bytes == make_value(number, value) && memcmp(entry->value.data, value, entry->value.bytes) == 0, "%s has a wrong value", key);
+        REQUIRE(entry->value.bytes == make_value(number, value) &&
+                    memcmp(entry->value.data, value, entry->value.bytes) == 0,
+                "%s has a wrong value", key);
     return 0;
 }
 
@@ -217,9 +230,11 @@ static uint32_t check_count(struct client *client, uint32_t in_flight)
     uint64_t least = count_stored();
     CALL(mcomp_dict_status(client->dict, &state, TIMEOUT_MS, &error));
     uint64_t most = count_stored() + in_flight;
-    /* Blocks are counted one after the other, so entries that move to another block meanwhile count twice or not at all. */
+    /* Blocks are counted one after the other, so entries that move to another block meanwhile count twice or not at
+     * all. */
     uint64_t moved = (most - least) * MOVED_PER_PUT_MAX;
-    REQUIRE(state.entries + moved >= least && state.entries <= most + moved, "%" PRIu64 " entries, not %" PRIu64 " to %" PRIu64, state.entries, least, most);
+    REQUIRE(state.entries + moved >= least && state.entries <= most + moved,
+            "%" PRIu64 " entries, not %" PRIu64 " to %" PRIu64, state.entries, least, most);
     return state.parts;
 }
 
@@ -261,18 +276,24 @@ static void parse_options(int argc, char **argv)
     const struct {
         const char *prefix;
         uint64_t *value;
-    } known[] = {{"keys=", &options.keys}, {"bytes=", &options.bytes}, {"long=", &options.long_every}, {"rate=", &options.rate}, {"check=", &options.check}};
+    } known[] = {{"keys=", &options.keys},
+                 {"bytes=", &options.bytes},
+                 {"long=", &options.long_every},
+                 {"rate=", &options.rate},
+                 {"check=", &options.check}};
     REQUIRE(argc >= 3, "usage: grower CONFIG NAME [keys=N] [bytes=N] [long=N] [rate=N] [check=1]");
     options.config = argv[1];
     options.name = argv[2];
     for (int i = 3; i < argc; i++) {
         size_t index = 0;
-        while (index < sizeof known / sizeof *known && strncmp(argv[i], known[index].prefix, strlen(known[index].prefix)) != 0)
+        while (index < sizeof known / sizeof *known &&
+               strncmp(argv[i], known[index].prefix, strlen(known[index].prefix)) != 0)
             index++;
         REQUIRE(index < sizeof known / sizeof *known, "unknown option %s", argv[i]);
         *known[index].value = strtoull(argv[i] + strlen(known[index].prefix), NULL, 10);
     }
-    REQUIRE(options.keys <= KEYS_MAX && options.bytes >= sizeof(uint64_t) && options.bytes <= LONG_BYTES, "keys or bytes is out of range");
+    REQUIRE(options.keys <= KEYS_MAX && options.bytes >= sizeof(uint64_t) && options.bytes <= LONG_BYTES,
+            "keys or bytes is out of range");
 }
 
 static void fill(void)
@@ -289,8 +310,9 @@ static void fill(void)
         if (writers[i].refusal.status != MCOMP_OK)
             fprintf(stderr, "%s\n", writers[i].refusal.text);
     }
-    printf("{\"entries\": %" PRIu64 ", \"payload\": %" PRIu64 ", \"is_full\": %s, \"longest_ns\": %" PRIu64 ", \"elapsed_ns\": %" PRIu64 "}\n", count_stored(),
-           payload, is_full ? "true" : "false", longest_ns, clock_mono_ns() - start_ns);
+    printf("{\"entries\": %" PRIu64 ", \"payload\": %" PRIu64 ", \"is_full\": %s, \"longest_ns\": %" PRIu64
+           ", \"elapsed_ns\": %" PRIu64 "}\n",
+           count_stored(), payload, is_full ? "true" : "false", longest_ns, clock_mono_ns() - start_ns);
     fflush(stdout);
 }
 
@@ -304,7 +326,9 @@ int main(int argc, char **argv)
     for (uint32_t i = 0; options.check && i < COUNTERS; i++)
         CALL(mcomp_dict_add(client.dict, key, format_key(key, 'c', i), mcomp_integer(0), 0, NULL, TIMEOUT_MS, &error));
     if (options.check)
-        REQUIRE(pthread_create(&counters, NULL, run_counters, NULL) == 0 && pthread_create(&scanner, NULL, run_scans, NULL) == 0, "no thread");
+        REQUIRE(pthread_create(&counters, NULL, run_counters, NULL) == 0 &&
+                    pthread_create(&scanner, NULL, run_scans, NULL) == 0,
+                "no thread");
     fill();
     while (getchar() != EOF) {
     }
@@ -314,8 +338,9 @@ int main(int argc, char **argv)
         pthread_join(scanner, NULL);
     }
     check_scan(&client, false); /* This handle still knows only the first part. */
-    printf("{\"parts\": %" PRIu32 ", \"scans\": %" PRIu64 ", \"scans_across_splits\": %" PRIu64 ", \"additions\": %" PRIu64 "}\n", check_count(&client, 0),
-           (uint64_t)scans, (uint64_t)scans_across_splits, (uint64_t)additions);
+    printf("{\"parts\": %" PRIu32 ", \"scans\": %" PRIu64 ", \"scans_across_splits\": %" PRIu64
+           ", \"additions\": %" PRIu64 "}\n",
+           check_count(&client, 0), (uint64_t)scans, (uint64_t)scans_across_splits, (uint64_t)additions);
     close_client(&client);
     return 0;
 }

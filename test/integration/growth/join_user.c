@@ -3,8 +3,8 @@
  *
  *      join_user CONFIG_OR_URL
  *
- *  For each line on standard input it refreshes the handle, uses the last node, and prints "NODES SIZE TOTAL_NODES TOTAL_SIZE BEFORE". BEFORE is the status
- *  of a read just past the previously known nodes, made before the refresh. */
+ *  For each line on standard input it refreshes the handle, uses the last node, and prints "NODES SIZE TOTAL_NODES
+ *  TOTAL_SIZE BEFORE". BEFORE is the status of a read just past the previously known nodes, made before the refresh. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +24,8 @@ static void check(enum mcomp_status status)
     exit(1);
 }
 
-/** Writes across the boundary to the last node, reads it back, and adds 1 to a word on the first and on the last node in one transaction. */
+/** Writes across the boundary to the last node, reads it back, and adds 1 to a word on the first and on the last node
+ *  in one transaction. */
 static void use_last_node(struct mcomp *grid)
 {
     uint64_t base = mcomp_total_size(grid) - mcomp_segment_size(grid);
@@ -52,8 +53,8 @@ int main(int argc, char **argv)
         enum mcomp_status before = mcomp_read(grid, mcomp_total_size(grid), &byte, 1, TIMEOUT_MS, &error);
         check(mcomp_refresh_nodes(grid, TIMEOUT_MS, &error));
         use_last_node(grid);
-        printf("%" PRIu32 " %" PRIu64 " %" PRIu32 " %" PRIu64 " %s\n", mcomp_nodes(grid), mcomp_size(grid), mcomp_total_nodes(grid), mcomp_total_size(grid),
-               mcomp_status_name(before));
+        printf("%" PRIu32 " %" PRIu64 " %" PRIu32 " %" PRIu64 " %s\n", mcomp_nodes(grid), mcomp_size(grid),
+               mcomp_total_nodes(grid), mcomp_total_size(grid), mcomp_status_name(before));
         fflush(stdout);
     }
     mcomp_close(grid);

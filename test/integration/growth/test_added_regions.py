@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Regions on added nodes, and what the last initial node denies to legacy clients."""
+
 import mmap
 import shutil
 import struct
@@ -61,9 +62,16 @@ class AddedRegions(unittest.TestCase):
         """Changes the directory as every client does."""
         header = header or read_bytes(self.grid, header_address(self.grid), HEADER_BYTES)
         changed = header[:16] + struct.pack("<Q", struct.unpack_from("<Q", header, 16)[0] + 1) + header[24:]
-        return connection.call("execute", items={
-            "compares": [{"address": header_address(self.grid), "expected": header}],
-            "writes": [{"address": header_address(self.grid), "data": changed}, {"address": slot_address(self.grid, slot), "data": bytes(stored)}]})
+        return connection.call(
+            "execute",
+            items={
+                "compares": [{"address": header_address(self.grid), "expected": header}],
+                "writes": [
+                    {"address": header_address(self.grid), "data": changed},
+                    {"address": slot_address(self.grid, slot), "data": bytes(stored)},
+                ],
+            },
+        )
 
     def assert_legacy_cannot_change(self, entry):
         dropped, grown = legacy_view(entry), legacy_view(entry)
@@ -82,9 +90,13 @@ class AddedRegions(unittest.TestCase):
         grid.add_node()
         grid.mcomp("region", "create", "far", "1MiB", "--node", "2")
         entry, placeholder = find_entry(grid, "far"), find_entry(grid, PLACEHOLDER)
-        self.assertEqual((entry.address, entry.length, entry.flags & (PROTECTED | EXTENDED)), (2 * K, MIB, PROTECTED | EXTENDED))
+        self.assertEqual(
+            (entry.address, entry.length, entry.flags & (PROTECTED | EXTENDED)), (2 * K, MIB, PROTECTED | EXTENDED)
+        )
         self.assertEqual(struct.unpack_from("<QQ", entry.stored, 16), (placeholder.address, 1))
-        self.assertEqual((placeholder.address // K, placeholder.length, placeholder.flags & PROTECTED), (1, 64, PROTECTED))
+        self.assertEqual(
+            (placeholder.address // K, placeholder.length, placeholder.flags & PROTECTED), (1, 64, PROTECTED)
+        )
         grid.mcomp("write", "far", "--text", "hello")
         self.assertEqual(read_bytes(grid, 2 * K, 5), b"hello")
 
@@ -145,14 +157,21 @@ class AddedRegions(unittest.TestCase):
         self.assert_denied(legacy.call("multi", reads=[{"address": at, "length": 1}]))
         self.assert_denied(legacy.call("watch", address=at, length=1))
         self.assert_denied(legacy.call("open_part", part={"address": at, "length": 1}))
-        with open(f"{SHARED_MEMORY}/mcomp.{grid.name}.1", "rb") as file, mmap.mmap(file.fileno(), 4096, access=mmap.ACCESS_READ) as segment:
+        with (
+            open(f"{SHARED_MEMORY}/mcomp.{grid.name}.1", "rb") as file,
+            mmap.mmap(file.fileno(), 4096, access=mmap.ACCESS_READ) as segment,
+        ):
             self.assertEqual(struct.unpack_from("<Q", segment, 1416)[0], 1, "reading.needs must turn off direct reads")
 
         self.assertEqual(legacy.call("write", address=near.address, data=b"x")["status"], "OK")
-        self.assertEqual(legacy.call("read", address=slot_address(grid, far.slot), length=ENTRY_BYTES)["read"]["data"], far.stored)
+        self.assertEqual(
+            legacy.call("read", address=slot_address(grid, far.slot), length=ENTRY_BYTES)["read"]["data"], far.stored
+        )
         self.assertEqual(self.store_entry(legacy, near.slot, legacy_view(near))["transaction"]["outcome"], COMMITTED)
         # A client that chose this slot while it was free must be told to read the directory again.
-        self.assertEqual(self.store_entry(legacy, far.slot, legacy_view(near), header)["transaction"]["outcome"], ABORTED)
+        self.assertEqual(
+            self.store_entry(legacy, far.slot, legacy_view(near), header)["transaction"]["outcome"], ABORTED
+        )
 
     def test_legacy_clients_and_a_split_dictionary(self):
         grid = self.grid
@@ -163,7 +182,11 @@ class AddedRegions(unittest.TestCase):
         for part in parts:
             self.assert_legacy_cannot_change(part)
             for part_id in (0, 1):
-                self.assert_denied(self.legacy(part.address // K).call("open_part", part={"address": part.address, "length": part.length, "id": part_id}))
+                self.assert_denied(
+                    self.legacy(part.address // K).call(
+                        "open_part", part={"address": part.address, "length": part.length, "id": part_id}
+                    )
+                )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes join a running grid despite kills, late files, wrong addresses, power cuts and replaced machines. No snapshot or restore omits them."""
+"""Nodes join a running grid despite kills, late files, wrong addresses, power cuts and replaced machines. No snapshot
+or restore omits them."""
+
 import os
 import random
 import signal
@@ -10,7 +12,17 @@ import unittest
 from lib import case, snapshots
 from lib.durable import DurableGrid
 from lib.grid import PROGRAMS, Grid, Port, program
-from lib.growing import K, SeparateGrid, Staircase, call, counts, hold_in_restore, status, wait_for_reason, wait_until_served
+from lib.growing import (
+    K,
+    SeparateGrid,
+    Staircase,
+    call,
+    counts,
+    hold_in_restore,
+    status,
+    wait_for_reason,
+    wait_until_served,
+)
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.replicated import HOME, SECOND, ReplicatedGrid
@@ -58,7 +70,11 @@ class Joining(unittest.TestCase):
 
     def test_one_by_one_and_several_at_once_under_load(self):
         for initial, groups in (3, (1, 2)), (1, (1, 1)), (2, (4,)):
-            with self.subTest(initial=initial), Grid(nodes=initial, snapd=True, snapshot='interval = "50ms"  keep = 100000') as grid, Staircase(grid) as stairs:
+            with (
+                self.subTest(initial=initial),
+                Grid(nodes=initial, snapd=True, snapshot='interval = "50ms"  keep = 100000') as grid,
+                Staircase(grid) as stairs,
+            ):
                 for group in groups:
                     added = [grid.list_node() for _ in range(group)]
                     for node in reversed(added):
@@ -68,7 +84,10 @@ class Joining(unittest.TestCase):
                     self.assertEqual((header["nodes"], header["initial_nodes"]), (grid.nodes, initial))
                 self.assertEqual(counts(grid, grid.nodes), [grid.nodes] * grid.nodes)
                 self.assertEqual({status(grid, node)["nodes"] for node in range(grid.nodes)}, {initial})
-                self.assertEqual([status(grid, node)["joined_ns"] > 0 for node in range(grid.nodes)], [node >= initial for node in range(grid.nodes)])
+                self.assertEqual(
+                    [status(grid, node)["joined_ns"] > 0 for node in range(grid.nodes)],
+                    [node >= initial for node in range(grid.nodes)],
+                )
                 self.check_snapshots(grid, stairs)
 
     def test_servers_are_killed_at_each_stage(self):
@@ -79,7 +98,10 @@ class Joining(unittest.TestCase):
                 grid.kill(victim)
                 grid.servers[victim] = grid.launch(victim)
 
-        with SeparateGrid(nodes=3, snapd=True, snapshot='interval = "100ms"  keep = 100000') as grid, Staircase(grid) as stairs:
+        with (
+            SeparateGrid(nodes=3, snapd=True, snapshot='interval = "100ms"  keep = 100000') as grid,
+            Staircase(grid) as stairs,
+        ):
             for _ in range(3):
                 node = grid.list_node()
                 late = rng.randrange(1, node)
@@ -133,10 +155,15 @@ class Joining(unittest.TestCase):
             grid.start_added(3)
             wait_for_reason(grid, 2, f"node 1 cannot reach node 2 at 127.0.0.1:{unused.number}")
             wait_for_reason(grid, 3, "node 2 must join first")
-            for text, reason in ((grid.text().replace(other, f':{unused.number}"').replace(server, other), "node 3 listens there"),
-                                 (grid.text().replace(snapd, f':{unused.number}"'), "cannot reach the mcomp-snapd of node 2"),
-                                 (grid.text() + "}", "node 1 cannot use its configuration"),
-                                 (grid.text().replace("added_node 2", "node 2").replace("nodes = 2", "nodes = 3"), "only append added_node sections")):
+            for text, reason in (
+                (grid.text().replace(other, f':{unused.number}"').replace(server, other), "node 3 listens there"),
+                (grid.text().replace(snapd, f':{unused.number}"'), "cannot reach the mcomp-snapd of node 2"),
+                (grid.text() + "}", "node 1 cannot use its configuration"),
+                (
+                    grid.text().replace("added_node 2", "node 2").replace("nodes = 2", "nodes = 3"),
+                    "only append added_node sections",
+                ),
+            ):
                 grid.publish(1, text=text)
                 wait_for_reason(grid, 2, reason)
             self.assertEqual(take_snapshot(grid)["nodes"], 2)
@@ -167,7 +194,9 @@ class Joining(unittest.TestCase):
     def test_the_count_does_not_rise_during_a_freeze(self):
         with Grid(nodes=1, snapd=True) as grid, Exchange(grid) as leader:
             grid.list_node()
-            self.assertEqual(leader.call("freeze", round=256, lease_ms=10000, segment_size=K, nodes=1)["freeze"]["outcome"], FROZEN)
+            self.assertEqual(
+                leader.call("freeze", round=256, lease_ms=10000, segment_size=K, nodes=1)["freeze"]["outcome"], FROZEN
+            )
             grid.start_added(1)
             wait_until(lambda: counts(grid, 1) == [2] or "busy" in status(grid, 1).get("join_text", ""))
             count = counts(grid, 1)
@@ -176,7 +205,10 @@ class Joining(unittest.TestCase):
             grid.wait_until_joined(1)
 
     def test_a_snapshot_that_is_being_collected_completes(self):
-        with Grid(nodes=2, segment_size="4MiB", snapd=True, snapshot='interval = 0  rate_limit = "2MiB"') as grid, Exchange(grid) as client:
+        with (
+            Grid(nodes=2, segment_size="4MiB", snapd=True, snapshot='interval = 0  rate_limit = "2MiB"') as grid,
+            Exchange(grid) as client,
+        ):
             wait_until(lambda: snapshots.begin_collection(grid, client))
             grid.add_node()
             grid.kill_snapd(2)
@@ -190,13 +222,19 @@ class Joining(unittest.TestCase):
             grid.add_node()
             grid.kill_snapd(0)  # the test leads
             with Exchange(grid, 1) as leader:
+
                 def hold(**count):
                     done = leader.call("mark", number=5, step=HOLD, lease_ms=1000, **count).get("mark", {}).get("done")
                     leader.call("mark", number=5, step=RELEASE)
                     return done
+
                 wait_until(lambda: hold(node_count=3))
                 for count in {}, {"node_count": 2}:
-                    result = wait_until(lambda count=count: leader.call("freeze", round=256, lease_ms=1000, segment_size=K, nodes=2, **count).get("freeze"))
+                    result = wait_until(
+                        lambda count=count: leader.call(
+                            "freeze", round=256, lease_ms=1000, segment_size=K, nodes=2, **count
+                        ).get("freeze")
+                    )
                     self.assertEqual((result["outcome"], result["node_count"]), (GROWN, 3))
                     self.assertFalse(hold(**count))
 
@@ -214,7 +252,10 @@ class Joining(unittest.TestCase):
             grid.add_node()
             with Connection(grid.port(0)) as first, Connection(grid.port(1)) as second:
                 sessions = {0: Session(first), 1: Session(second)}
-                self.assertEqual(prepare_on_all(sessions, {node: {"adds": [add(node * K, 5)]} for node in sessions}), ["PREPARED"] * 2)
+                self.assertEqual(
+                    prepare_on_all(sessions, {node: {"adds": [add(node * K, 5)]} for node in sessions}),
+                    ["PREPARED"] * 2,
+                )
                 beyond = [(0, sessions[0].id(1, lane=1)), (2, sessions[1].id(1))]
                 self.assertEqual(said(sessions[0].prepare(1, beyond, lane=1, adds=[add(64, 5)])), "INVALID_ARGUMENT")
                 grid.kill(0)
@@ -301,7 +342,10 @@ class Machines(unittest.TestCase):
 
     def test_an_older_snapshot_is_not_served_in_place_of_one_with_more_nodes(self):
         for is_listed, reason in (True, "node 2 has not joined: start it"), (False, "mcomp.cfg has no added_node 2"):
-            with self.subTest(is_listed=is_listed), SeparateGrid(nodes=2, snapd=True, snapshot="interval = 0  keep = 10") as grid:
+            with (
+                self.subTest(is_listed=is_listed),
+                SeparateGrid(nodes=2, snapd=True, snapshot="interval = 0  keep = 10") as grid,
+            ):
                 before = grid.text()
                 write(grid, 0, "older")
                 take_snapshot(grid)
@@ -314,7 +358,11 @@ class Machines(unittest.TestCase):
                     os.unlink(f"{grid.home(node)}/state/{grid.name}.{node}.nodes")
                 grid.publish(0, 1, text=grid.text() if is_listed else before)
                 grid.start(0, 1)
-                wait_until(lambda reason=reason: any(reason in grid.servers[node].log() or "op=serve" in grid.servers[node].log() for node in (0, 1)))
+                wait_until(
+                    lambda reason=reason: any(
+                        reason in grid.servers[node].log() or "op=serve" in grid.servers[node].log() for node in (0, 1)
+                    )
+                )
                 self.assertEqual(call(grid, 0, "read", address=0, length=5)["status"], "UNAVAILABLE")
                 grid.publish()
                 grid.start_added(2)
@@ -374,7 +422,10 @@ class Machines(unittest.TestCase):
             grid.add_node()
             joined_ms = status(grid, 1)["uptime_ms"]
             write(grid, 1, "added")
-            wait_until(lambda: (now := status(grid, 1))["uptime_ms"] - now["journal_unmarked_ms"] > joined_ms + 500, what="a mark with the added node")
+            wait_until(
+                lambda: (now := status(grid, 1))["uptime_ms"] - now["journal_unmarked_ms"] > joined_ms + 500,
+                what="a mark with the added node",
+            )
             grid.cut_power(0, 1)
             for name in os.listdir(grid.path("state")):
                 os.unlink(grid.path(f"state/{name}"))
@@ -453,15 +504,26 @@ class Clients(unittest.TestCase):
     def test_a_running_program_learns_of_added_nodes(self):
         for kind in Grid, ReplicatedGrid:
             with self.subTest(kind=kind.__name__), kind(nodes=2) as grid:
-                with subprocess.Popen([program("join_user"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
+                with subprocess.Popen(
+                    [program("join_user"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+                ) as user:
                     for total in 2, 3, 4:
                         if total > grid.nodes:
                             grid.add_node()
                         print(file=user.stdin, flush=True)
                         self.assertEqual(user.stdout.readline(), f"2 {2 * K} {total} {total * K} OUT_OF_RANGE\n")
-                done = subprocess.run([program("join_user"), f"mcomp://127.0.0.1:{grid.port(3)}"], input="\n", capture_output=True, text=True, check=False)
+                done = subprocess.run(
+                    [program("join_user"), f"mcomp://127.0.0.1:{grid.port(3)}"],
+                    input="\n",
+                    capture_output=True,
+                    text=True,
+                    check=False,
+                )
                 self.assertEqual(done.stdout, f"2 {2 * K} 4 {4 * K} OUT_OF_RANGE\n", done.stderr)
-                self.assertEqual([grid.mcomp("read", node * K + 64, 8, "--raw").stdout for node in range(4)], [word(4), word(1), word(1), word(2)])
+                self.assertEqual(
+                    [grid.mcomp("read", node * K + 64, 8, "--raw").stdout for node in range(4)],
+                    [word(4), word(1), word(1), word(2)],
+                )
 
     def test_a_legacy_client_is_sent_away_from_added_nodes_only(self):
         with Grid(nodes=2) as grid:
@@ -469,7 +531,9 @@ class Clients(unittest.TestCase):
             for node, expected in (0, "OK"), (2, "UNAVAILABLE"):
                 with Connection(grid.port(node), hello=False) as connection:
                     self.assertEqual(connection.call("hello", protocol_version=1, nodes=2)["status"], expected)
-            self.assertEqual(call(grid, 0, "read", address=2 * K, length=1)["wrong_node"]["address"], f"127.0.0.1:{grid.port(2)}")
+            self.assertEqual(
+                call(grid, 0, "read", address=2 * K, length=1)["wrong_node"]["address"], f"127.0.0.1:{grid.port(2)}"
+            )
 
     def test_doctor_finds_the_same_configuration_everywhere(self):
         with Grid(nodes=2) as grid:
@@ -482,7 +546,12 @@ class Clients(unittest.TestCase):
         with Grid(nodes=1, tls=True) as grid:
             grid.list_node()
             for name, count in ("admin-test", 1), ("node-0", 1), ("node-1", 2):
-                with Connection(grid.port(0), hello=False, tls=True, environment=grid.authorities[grid.name].certificate(name).environment()) as connection:
+                with Connection(
+                    grid.port(0),
+                    hello=False,
+                    tls=True,
+                    environment=grid.authorities[grid.name].certificate(name).environment(),
+                ) as connection:
                     connection.raw(commit_request(grid, 1))
                     self.assertEqual(b"may speak for itself" in connection.socket.recv(4096), count == 1)
                 self.assertEqual(counts(grid, 1), [count])
@@ -498,7 +567,9 @@ class Clients(unittest.TestCase):
 
             def fetch(name):
                 with Exchange(grid, 1, who=who[name]) as exchange:
-                    return exchange.call("pull_file", name=snapshots.files(snapshots.directory(grid))[0][-1], header=True)["status"]
+                    return exchange.call(
+                        "pull_file", name=snapshots.files(snapshots.directory(grid))[0][-1], header=True
+                    )["status"]
 
             take_snapshot(grid)
             self.assertEqual([fetch("all"), fetch("old")], ["OK", "OK"])

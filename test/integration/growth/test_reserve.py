@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A large dictionary or queue leaves memory for other structures, and doctor says how to free the memory of one that was emptied."""
+"""A large dictionary or queue leaves memory for other structures, and doctor says how to free the memory of one that
+was emptied."""
+
 import json
 import re
 import unittest
@@ -11,7 +13,11 @@ from lib.waiting import wait_until
 
 
 def capacity_findings(grid):
-    return [finding["text"] for finding in json.loads(grid.mcomp("doctor", "--json", check=False).stdout) if finding["check"] == "capacity"]
+    return [
+        finding["text"]
+        for finding in json.loads(grid.mcomp("doctor", "--json", check=False).stdout)
+        if finding["check"] == "capacity"
+    ]
 
 
 class Reserve(unittest.TestCase):
@@ -45,9 +51,15 @@ class Reserve(unittest.TestCase):
         with SplittingGrid(nodes=1, segment_size=16 * MIB) as grid:
             keys = grow(grid, "emptied")["entries"]
             self.assertFalse([text for text in capacity_findings(grid) if "dict/emptied" in text])
-            lines = "".join(json.dumps({"key": f"k{number}", "value": "short", **({"left_ms": 1} if number >= 10 else {})}) + "\n" for number in range(keys))
+            lines = "".join(
+                json.dumps({"key": f"k{number}", "value": "short", **({"left_ms": 1} if number >= 10 else {})}) + "\n"
+                for number in range(keys)
+            )
             grid.mcomp("dict", "load", "emptied", "-", stdin=lines.encode())
-            (text,) = wait_until(lambda: [text for text in capacity_findings(grid) if text.startswith("dict/emptied uses")], what="doctor's hint")
+            (text,) = wait_until(
+                lambda: [text for text in capacity_findings(grid) if text.startswith("dict/emptied uses")],
+                what="doctor's hint",
+            )
             for command in re.findall(r"'mcomp (.*?)'", text):
                 grid.mcomp(*command.replace("FILE", grid.path("saved.json")).split())
             self.assertEqual(grid.mcomp("dict", "get", "emptied", "k7").stdout.strip(), b"short")

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries that are split until they fill the grid, and that spread onto added nodes. MCOMP_TEST_LARGE=1 selects the tests with nodes of 1 GiB."""
+"""Dictionaries that are split until they fill the grid, and that spread onto added nodes. MCOMP_TEST_LARGE=1 selects
+the tests with nodes of 1 GiB."""
+
 import json
 import os
 import re
@@ -45,7 +47,11 @@ def keys_of(grid, name):
 
 
 def regions_of(grid, name):
-    return [region for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"] if region["name"].endswith(f"/{name}")]
+    return [
+        region
+        for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"]
+        if region["name"].endswith(f"/{name}")
+    ]
 
 
 def add_tenants(grid, count):
@@ -60,21 +66,29 @@ def node_of(grid, entry):
 
 def loads(grid):
     """Returns the bytes in structures on each node."""
-    entries = [entry for entry in read_directory(grid) if entry.state == IN_USE and entry.name.startswith(("dict", "jobs/", "log/"))]
+    entries = [
+        entry
+        for entry in read_directory(grid)
+        if entry.state == IN_USE and entry.name.startswith(("dict", "jobs/", "log/"))
+    ]
     return [sum(entry.length for entry in entries if node_of(grid, entry) == node) for node in range(grid.nodes)]
 
 
 def wait_until_balanced(grid):
     def is_balanced():
         found = loads(grid)
-        return min(found[grid.initial_nodes:]) >= sum(found) // len(found) // 4 * 3 and not is_migrating(grid)
+        return min(found[grid.initial_nodes :]) >= sum(found) // len(found) // 4 * 3 and not is_migrating(grid)
+
     wait_until(is_balanced, what="the added nodes to get their share")
 
 
 def wait_until_compacted(grid, name):
     def is_compacted():
         status(grid, name)  # Nodes compact the parts that clients use.
-        return not is_migrating(grid) and not any(read_bytes(grid, part.address + 32, 1)[0] & FOREIGN_KEYS for part in parts_of(grid, name))
+        return not is_migrating(grid) and not any(
+            read_bytes(grid, part.address + 32, 1)[0] & FOREIGN_KEYS for part in parts_of(grid, name)
+        )
+
     wait_until(is_compacted, what="the compaction")
 
 
@@ -108,7 +122,8 @@ class Splitting(SplitTestCase):
     def test_growth_to_three_nodes_under_counters_and_scans(self):
         grid = self.open(16 * MIB)
         across_splits, used_all_nodes = 0, False
-        while across_splits < 3 or not used_all_nodes:  # On a loaded machine, few scans may meet a split, and a node that responds late is skipped.
+        # On a loaded machine, few scans may meet a split, and a node that responds late is skipped.
+        while across_splits < 3 or not used_all_nodes:
             result = grow(grid, "busy", keys=5000, long=20, rate=4000, check=1)
             self.assertEqual((result["entries"], result["is_full"]), (5000 + 64, False))
             used_all_nodes |= {node_of(grid, part) for part in parts_of(grid, "busy")} == {0, 1, 2}
@@ -120,12 +135,19 @@ class Splitting(SplitTestCase):
         grid = self.open(16 * MIB)
         keys = [f"k{number}" for number in range(2000)]
         halves = [[key for key in keys if zlib.crc32(key.encode()) >> 31 == half][:430] for half in (0, 1)]
-        # One part cannot hold these keys. They fill each of two to 59 %, at which some blocks are full and few are unused.
+        # One part cannot hold these keys. They fill each of two to 59 %, at which some blocks are full and few are
+        # unused.
         for start in range(0, 430, 10):
-            lines = [json.dumps({"key": key, "value": "x" * 3000}) + "\n" for half in halves for key in half[start:start + 10]]
+            lines = [
+                json.dumps({"key": key, "value": "x" * 3000}) + "\n"
+                for half in halves
+                for key in half[start : start + 10]
+            ]
             grid.mcomp("dict", "load", "steady", "-", stdin="".join(lines).encode())
         wait_until_compacted(grid, "steady")
-        self.assertEqual([part.hashes for part in parts_of(grid, "steady")], [(0, 0x7fffffff), (0x80000000, 0xffffffff)])
+        self.assertEqual(
+            [part.hashes for part in parts_of(grid, "steady")], [(0, 0x7FFFFFFF), (0x80000000, 0xFFFFFFFF)]
+        )
 
     def test_compaction_frees_the_long_values_of_the_other_half(self):
         grid = self.open(16 * MIB)
@@ -136,7 +158,8 @@ class Splitting(SplitTestCase):
         self.assertLess(state["used_bytes"], result["payload"] * 1.2)
 
     def test_a_part_that_one_key_fills_gets_longer_instead_of_being_split(self):
-        grid = self.open(32 * MIB)  # Parts are split at about 2 MiB, which is too little for an old and a new value of 1 MiB.
+        # Parts are split at about 2 MiB, which is too little for an old and a new value of 1 MiB.
+        grid = self.open(32 * MIB)
         with mcomp.Grid(grid.config) as client:
             values = client.dict("big")
             values.put("small", b"1")
@@ -154,7 +177,7 @@ class Splitting(SplitTestCase):
         result = grow(grid, "spread", keys=4000, check=1)
         self.assertGreater(result["parts"], 3)
         starts = {part.hashes[0] for part in parts_of(grid, "spread")}
-        self.assertLessEqual({0, 0x55555556, 0xaaaaaaab}, starts)
+        self.assertLessEqual({0, 0x55555556, 0xAAAAAAAB}, starts)
 
     def test_a_name_too_long_for_parts_grows_on_one_node(self):
         grid = self.open(16 * MIB)
@@ -164,7 +187,8 @@ class Splitting(SplitTestCase):
         self.assertIn("name is too long for more parts", result["refusal"])
 
     def test_added_nodes_take_their_share_under_load(self):
-        for _ in range(5):  # If an added node responds late between the two moves of a tenant, the second structure stays behind.
+        # If an added node responds late between the two moves of a tenant, the second structure stays behind.
+        for _ in range(5):
             with SplittingGrid(nodes=3, segment_size=32 * MIB) as grid:
                 nodes = self.add_nodes_under_load(grid)
             if all(nodes[f"dict/tenant{number}"] == nodes[f"jobs/tenant{number}"] for number in range(9)):
@@ -193,10 +217,16 @@ class Splitting(SplitTestCase):
         grid = self.open(16 * MIB, tls=True, start=False)
         grid.write_config(**users)
         grid.start()
-        with mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()), growing(grid, "secret", keys=3000, check=1) as grower:
+        with (
+            mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()),
+            growing(grid, "secret", keys=3000, check=1) as grower,
+        ):
             grower.wait_for_puts()
             grid.add_node(**users)
-            wait_until(lambda: any(part["address"] >= 3 * grid.segment_size for part in regions_of(grid, "secret")), what="a part on the added node")
+            wait_until(
+                lambda: any(part["address"] >= 3 * grid.segment_size for part in regions_of(grid, "secret")),
+                what="a part on the added node",
+            )
         self.assertEqual((grower.result["entries"], grower.result["is_full"]), (3000 + 64, False))  # with the counters
         self.assertGreater(grower.result["parts"], 3)
         self.assertGreater(grower.result["additions"], 0)
@@ -206,13 +236,18 @@ class Splitting(SplitTestCase):
         grow(grid, "lossy", keys=4000)
         stop_migrations(grid)
         wait_until_compacted(grid, "lossy")
-        node = min(node_of(grid, part) for part in parts_of(grid, "lossy"))  # A node that responded late may have no part.
+        # A node that responded late may have no part.
+        node = min(node_of(grid, part) for part in parts_of(grid, "lossy"))
         self.assertLess(node, 2)
         lost = [part.hashes for part in parts_of(grid, "lossy") if node_of(grid, part) == node]
         lose_memory(grid, node)
         grid.start(node)
         grid.mcomp("recover", "empty", "--yes")
-        survivors = sorted(key for key in (f"k{number}" for number in range(4000)) if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost))
+        survivors = sorted(
+            key
+            for key in (f"k{number}" for number in range(4000))
+            if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost)
+        )
         self.assertEqual(keys_of(grid, "lossy"), survivors)
         key = next(key for key in (f"k{number}" for number in range(4000)) if key not in survivors)
         grid.mcomp("dict", "put", "lossy", key, "again")
@@ -245,7 +280,10 @@ class Splitting(SplitTestCase):
         grid.mcomp("write", slot_address(grid, last.slot) + 248, "--hex", struct.pack("<I", last.hashes[0] + 1).hex())
         doctor = grid.mcomp("doctor", check=False)
         self.assertEqual(doctor.returncode, 1)
-        self.assertRegex(doctor.stdout.decode(), "all calls on dict/holed fail: .* each key once: drop it, and then restore it by name")
+        self.assertRegex(
+            doctor.stdout.decode(),
+            "all calls on dict/holed fail: .* each key once: drop it, and then restore it by name",
+        )
         grid.mcomp("region", "drop", "dict/holed")
         grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/holed")
         self.assertEqual(len(keys_of(grid, "holed")), 1500)
@@ -261,7 +299,11 @@ class Splitting(SplitTestCase):
             config.write('on_loss = "empty"\n')
         grid.start(2)
         wait_until(lambda: grid.mcomp("region", "list", check=False).returncode == 0)
-        survivors = sorted(key for key in (f"k{number}" for number in range(4000)) if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost))
+        survivors = sorted(
+            key
+            for key in (f"k{number}" for number in range(4000))
+            if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost)
+        )
         self.assertEqual(keys_of(grid, "lossy"), survivors)
 
     def test_structures_that_lost_their_names_can_be_erased(self):
@@ -273,7 +315,10 @@ class Splitting(SplitTestCase):
         grid.start(2)
         self.assertIn(b"after 'empty', there are none", grid.mcomp("recover", "--yes", "empty").stdout.lower())
         self.assertIn("data outside regions", grow(grid, "new")["refusal"])
-        commands = re.findall(r"lost its name: name it with 'mcomp (.*?)', .* with 'mcomp (.*?)'", grid.mcomp("doctor", check=False).stdout.decode())
+        commands = re.findall(
+            r"lost its name: name it with 'mcomp (.*?)', .* with 'mcomp (.*?)'",
+            grid.mcomp("doctor", check=False).stdout.decode(),
+        )
         self.assertEqual(len(commands), 2)
         for create, drop in commands:
             grid.mcomp(*create.split())
@@ -291,7 +336,15 @@ class Splitting(SplitTestCase):
 
         ports = neighbours(3)
         served = grid.path("served.cfg")
-        arguments = [program("mcomp"), "serve", file, "--listen", f"127.0.0.1:{ports[0].number}", "--write-config", served]
+        arguments = [
+            program("mcomp"),
+            "serve",
+            file,
+            "--listen",
+            f"127.0.0.1:{ports[0].number}",
+            "--write-config",
+            served,
+        ]
         for port in ports:
             self.addCleanup(port.close)
         with subprocess.Popen(arguments, stdout=subprocess.PIPE) as process:
@@ -299,10 +352,15 @@ class Splitting(SplitTestCase):
                 process.stdout.readline()
                 lines = grid.mcomp_with(served, "dict", "save", "saved", "-").stdout.splitlines()
                 self.assertEqual(sorted(json.loads(line)["key"] for line in lines), keys)
-                self.assertEqual(json.loads(grid.mcomp_with(served, "dict", "status", "saved", "--json").stdout)["entries"], 3000)
+                self.assertEqual(
+                    json.loads(grid.mcomp_with(served, "dict", "status", "saved", "--json").stdout)["entries"], 3000
+                )
                 first = parts_of(grid, "saved")[0]
                 with Connection(ports[node_of(grid, first)].number, hello="legacy", tls=False) as legacy:
-                    self.assertIn("needs a newer mcomp", legacy.call("open_part", part={"address": first.address, "length": first.length})["message"])
+                    self.assertIn(
+                        "needs a newer mcomp",
+                        legacy.call("open_part", part={"address": first.address, "length": first.length})["message"],
+                    )
             finally:
                 process.kill()
 
@@ -321,12 +379,19 @@ class Splitting(SplitTestCase):
         grid.mcomp("snapshot", "now")
         grid.mcomp("region", "drop", "dict/saved")
         for node, length in (0, 5 * MIB), (1, 7 * MIB):
-            wait_until(lambda node=node, length=length: grid.mcomp("region", "create", f"filler{node}", length, "--node", node, check=False).returncode == 0,
-                       what="space for a filler")
+            wait_until(
+                lambda node=node, length=length: grid.mcomp(
+                    "region", "create", f"filler{node}", length, "--node", node, check=False
+                ).returncode
+                == 0,
+                what="space for a filler",
+            )
         failed = grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/saved", check=False)
         restored = keys_of(grid, "saved")
         self.assertEqual(failed.returncode, 1)
-        self.assertRegex(failed.stderr.decode(), f"{len(keys) - len(restored)} of {len(keys)} entries .* restore the whole grid")
+        self.assertRegex(
+            failed.stderr.decode(), f"{len(keys) - len(restored)} of {len(keys)} entries .* restore the whole grid"
+        )
         # The entries arrive evenly from all ranges of hashes. Otherwise the splits would waste space.
         quarters = [zlib.crc32(key.encode()) >> 30 for key in restored]
         self.assertGreater(min(quarters.count(quarter) for quarter in range(4)), len(restored) // 12)

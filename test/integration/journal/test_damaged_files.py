@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Journals and state files that are damaged, missing or outdated: a node serves the right data, or refuses and leaves the file untouched.
+"""Journals and state files that are damaged, missing or outdated: a node serves the right data, or refuses and leaves
+the file untouched.
 
 MCOMP_TEST_SEED changes the damage; MCOMP_TEST_SCALE sets the number of rounds."""
+
 import glob
 import json
 import os
@@ -38,7 +40,7 @@ def damage(content, rng):
         content[at] ^= 1 << rng.randrange(8)
     elif kind == 1:
         at -= at % SECTOR
-        content[at:at + SECTOR] = bytes(len(content[at:at + SECTOR]))
+        content[at : at + SECTOR] = bytes(len(content[at : at + SECTOR]))
     else:
         content[at:] = bytes(len(content) - at) if kind == 2 else b""
     return bytes(content)
@@ -83,7 +85,10 @@ def count(grid, times=0, node=0):
     """Increments two counters atomically, `times` times, and returns their value."""
     addresses = [(node << 20) + offset for offset in (0, 500000)]
     with Connection(grid.port(node)) as connection:
-        values = {int.from_bytes(connection.call("read", address=address, length=8)["read"]["data"], "little") for address in addresses}
+        values = {
+            int.from_bytes(connection.call("read", address=address, length=8)["read"]["data"], "little")
+            for address in addresses
+        }
         assert len(values) == 1, f"half of a change is there: {values}"
         value = values.pop()
         for value in range(value + 1, value + 1 + times):  # noqa: B020
@@ -153,7 +158,11 @@ class Journals(unittest.TestCase):
             self.assertIn("is running", grid.run("--salvage-journal").stderr)
             reboot(grid)
             self.assertIn("is intact", self.salvage(grid))
-            write_prefix(grid.journal(), read_prefix(grid.journal()).replace(b"FIRST LOST", b"FIRST L0ST"), os.path.getsize(grid.journal()))
+            write_prefix(
+                grid.journal(),
+                read_prefix(grid.journal()).replace(b"FIRST LOST", b"FIRST L0ST"),
+                os.path.getsize(grid.journal()),
+            )
             set_journal(grid, "off")
             self.assertIn("its data is in the journal", try_start(grid))
             set_journal(grid, "always")
@@ -230,7 +239,11 @@ class Journals(unittest.TestCase):
     def test_deleted_journal_blocks_changes_without_losing_data(self):
         def findings():
             """A slow disk adds a hint of its own."""
-            return " ".join(one["text"] for one in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if one["check"] == "journal")
+            return " ".join(
+                one["text"]
+                for one in json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
+                if one["check"] == "journal"
+            )
 
         def check_refusal(timeout):
             done = grid.mcomp("add", 8, 1, "--timeout", timeout, check=False)
@@ -269,7 +282,11 @@ class Journals(unittest.TestCase):
                     file.write(b"?")
                 if restarts:
                     grid.start()
-                wait_until(lambda grid=grid: re.search("(?s)is damaged at offset.*has all data of the node", grid.servers[0].log()))
+                wait_until(
+                    lambda grid=grid: re.search(
+                        "(?s)is damaged at offset.*has all data of the node", grid.servers[0].log()
+                    )
+                )
                 self.assertEqual(count(grid, 1), 7)
                 self.assertEqual(grid.servers[0].log().count("is damaged at offset"), 1)
                 grid.cut_power(0)
@@ -307,11 +324,17 @@ class Journals(unittest.TestCase):
             for name in ("lower", "upper", "work", "journal"):
                 os.mkdir(f"{grid.disk}/{name}")
             mount = f'cd {grid.disk} && mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none journal && exec "$@"'
-            if subprocess.run(["unshare", "-m", "sh", "-c", mount, "sh", "true"], capture_output=True, check=False).returncode:
+            if subprocess.run(
+                ["unshare", "-m", "sh", "-c", mount, "sh", "true"], capture_output=True, check=False
+            ).returncode:
                 self.skipTest("cannot mount overlayfs")
             grid.launcher = ["unshare", "-m", "sh", "-c", mount, "sh"]
             grid.start()
-            findings = [finding for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if finding["check"] == "journal"]
+            findings = [
+                finding
+                for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
+                if finding["check"] == "journal"
+            ]
             self.assertIn("overlayfs", str(findings))  # A slow disk adds a hint of its own.
             self.assertNotIn("survive a power cut", str(findings))
 
@@ -355,7 +378,7 @@ class StateFiles(unittest.TestCase):
             for number in range(1, ROUNDS // 2):
                 self.assertEqual(count(grid, 1), number)
                 grid.stop()
-                if rng.random() < .5:
+                if rng.random() < 0.5:
                     grid.forget_memory()
                 content = self.damage_state_file(grid, rng)
                 grid.start()

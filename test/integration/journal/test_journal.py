@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with a journal lose power at random times, on disks that drop unsynced writes, and recover every acknowledged change automatically. Their clocks step
-forward and back meanwhile.
+"""Nodes with a journal lose power at random times, on disks that drop unsynced writes, and recover every acknowledged
+change automatically. Their clocks step forward and back meanwhile.
 
 MCOMP_TEST_SEED repeats a run. MCOMP_TEST_SCALE sets its length."""
+
 from __future__ import annotations
 
 import glob
@@ -45,8 +46,11 @@ class PowerCuts(unittest.TestCase):
     def test_acknowledged_writes_survive_and_none_is_torn(self) -> None:
         total = {"acknowledged": 0, "open": 0, "maybe": 0, "there": 0}
         again = 0
-        with Journaled(segment_size="64MiB", seed=SEED, step_clocks=True) as grid, Hammer(grid, 12345, WRITERS, SEED) as first, \
-                Hammer(grid, 12345 + WRITERS * LANE_BYTES, WRITERS, SEED + 1) as second:
+        with (
+            Journaled(segment_size="64MiB", seed=SEED, step_clocks=True) as grid,
+            Hammer(grid, 12345, WRITERS, SEED) as first,
+            Hammer(grid, 12345 + WRITERS * LANE_BYTES, WRITERS, SEED + 1) as second,
+        ):
             for number in range(ROUNDS):
                 grid.servers[0].killed = True
                 second.send(f"round {NEVER} 0")
@@ -55,7 +59,7 @@ class PowerCuts(unittest.TestCase):
                 if number % 4 == 3:
                     grid.kill(0)  # the memory survives, and the journal catches up from it
                     grid.start(0)
-                    idle(self.rng.random() * .05)
+                    idle(self.rng.random() * 0.05)
                 grid.cut_power(0)
                 responses.append(second.receive())
                 again += grid.restart_with_power_cuts(0)
@@ -72,8 +76,12 @@ class PowerCuts(unittest.TestCase):
 
     def test_sums_are_exact_whichever_nodes_lose_power(self) -> None:
         with Journaled(nodes=NODES, segment_size="1MiB", seed=SEED, step_clocks=True) as grid:
-            with subprocess.Popen([program("transfers"), grid.config, "8", str(OPERATIONS), str(SEED)], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                  text=True) as clients:
+            with subprocess.Popen(
+                [program("transfers"), grid.config, "8", str(OPERATIONS), str(SEED)],
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+            ) as clients:
                 cuts = 0
                 try:
                     while cuts < CUTS and clients.poll() is None:
@@ -106,9 +114,13 @@ class OtherState(unittest.TestCase):
             holder.call("take 64")
             grid.cut_power(0, 1)
             grid.start()
-            wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
+            # the holder has reconnected
+            wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)
             other.send("take 64")
-            self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
+            self.assertEqual(
+                (holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")),
+                ("OK", "1", "released"),
+            )
             self.assertEqual(other.receive()[:6], "taken ")
 
     def test_dictionaries_and_queues_outlive_a_power_cut(self) -> None:
@@ -124,13 +136,20 @@ class OtherState(unittest.TestCase):
             self.assertEqual(json.loads(grid.mcomp("--json", "jobs", "status", "mails").stdout)["waiting"], 3)
 
     def test_a_get_does_not_reveal_an_unsynced_put(self) -> None:
-        with Journaled(segment_size="2MiB") as grid, Connection(grid.port()) as writer, Connection(grid.port()) as reader:
+        with (
+            Journaled(segment_size="2MiB") as grid,
+            Connection(grid.port()) as writer,
+            Connection(grid.port()) as reader,
+        ):
             part = {"address": 0, "length": 1 << 20}
             part["id"] = writer.call("open_part", part=part, dict={"parts": 1})["open_part"]["id"]
             session = txn.Session(writer)
 
             def put(sequence: int, value: bytes) -> dict:
-                return {"id": session.id(sequence), "items": {"steps": [{"part": part, "dict_put": {"key": b"key", "value": {"data": value}}}]}}
+                return {
+                    "id": session.id(sequence),
+                    "items": {"steps": [{"part": part, "dict_put": {"key": b"key", "value": {"data": value}}}]},
+                }
 
             def is_applied() -> bool:
                 with open(f"{SHARED_MEMORY}/mcomp.{grid.name}.0", "rb") as file:
@@ -141,7 +160,9 @@ class OtherState(unittest.TestCase):
                 return sum(one["count"] for one in operations if one["operation"] == "dict-get")
 
             writer.call("execute_steps", **put(1, b"synced"))
-            self.assertEqual(reader.call("dict_get", part=part, key=b"key")["dict_get"]["entry"]["value"], {"data": b"synced"})
+            self.assertEqual(
+                reader.call("dict_get", part=part, key=b"key")["dict_get"]["entry"]["value"], {"data": b"synced"}
+            )
             with open(f"{grid.disk}/stuck", "wb"):
                 pass
             writer.raw(request("execute_steps", 100, **put(2, b"unsynced")))
@@ -153,7 +174,9 @@ class OtherState(unittest.TestCase):
             os.unlink(f"{grid.disk}/stuck")
 
     def test_snapshots_and_restores_are_journaled(self) -> None:
-        with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:  # slow syncs expose a response that does not wait for the disk
+        # slow syncs expose a response that does not wait for the disk
+        with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:
+
             def read() -> list[bytes]:
                 return [grid.mcomp("read", node << 20, 5, "--raw").stdout for node in range(2)]
 
@@ -193,7 +216,8 @@ class OtherState(unittest.TestCase):
 
 
 class AsyncJournal(unittest.TestCase):
-    """With journal = "1s", a power cut leaves a prefix of all changes, and loses at most one second of acknowledged ones."""
+    """With journal = "1s", a power cut leaves a prefix of all changes, and loses at most one second of acknowledged
+    ones."""
 
     FIRST, SECOND, SLOTS, SLOT = 0, 300000, 7, 70000  # addresses far apart from each other
 
@@ -204,7 +228,13 @@ class AsyncJournal(unittest.TestCase):
         self.addCleanup(self.port.close)
 
     def grid(self) -> Journaled:
-        return Journaled(root='journal = "1s"', seed=SEED, segment_size="1MiB", server=f"metrics_port = {self.port.number}", step_clocks=True)
+        return Journaled(
+            root='journal = "1s"',
+            seed=SEED,
+            segment_size="1MiB",
+            server=f"metrics_port = {self.port.number}",
+            step_clocks=True,
+        )
 
     def metric(self, name: str) -> int:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.port.number}/metrics") as response:
@@ -218,6 +248,7 @@ class AsyncJournal(unittest.TestCase):
 
     def count_changes(self, node: Connection) -> int:
         """Returns the number of the last stored change, and asserts that it and all earlier ones are complete."""
+
         def value(address: int) -> int:
             return int.from_bytes(node.call("read", address=address, length=8)["read"]["data"], "little")
 
@@ -225,7 +256,11 @@ class AsyncJournal(unittest.TestCase):
         self.assertEqual(value(self.SECOND), last, "half of a request is there")
         for slot in range(self.SLOTS):
             newest = last - (last - slot) % self.SLOTS
-            self.assertEqual(value(self.SLOT * (1 + slot) + 8), max(newest, 0), f"a change before number {last} is missing, or a later one is there")
+            self.assertEqual(
+                value(self.SLOT * (1 + slot) + 8),
+                max(newest, 0),
+                f"a change before number {last} is missing, or a later one is there",
+            )
         return last
 
     def write_change(self, node: Connection, number: int) -> None:
@@ -247,7 +282,7 @@ class AsyncJournal(unittest.TestCase):
                     for _ in range(self.rng.randrange(200)):
                         number += 1
                         self.write_change(node, number)
-                if self.rng.random() < .3:
+                if self.rng.random() < 0.3:
                     grid.kill(0)  # the memory survives, and the journal catches up from it
                     grid.start(0)
                     with Connection(grid.port()) as node:
@@ -257,7 +292,9 @@ class AsyncJournal(unittest.TestCase):
                 grid.restart_with_power_cuts(0)
                 with Connection(grid.port()) as node:
                     last = self.count_changes(node)
-                self.assertTrue(kept <= last <= number, f"{last} changes are left of {number}, and {kept} were on the disk")
+                self.assertTrue(
+                    kept <= last <= number, f"{last} changes are left of {number}, and {kept} were on the disk"
+                )
                 lost += number - last
                 number = last
             print(f"cuts={CUTS} lost={lost}", flush=True)
@@ -268,7 +305,11 @@ class AsyncJournal(unittest.TestCase):
             grid.forget_memory()
             grid.start()
             with Connection(grid.port()) as node:
-                self.assertEqual((self.count_changes(node), node.hello["segment_id"]), (number, before), "a planned reboot costs nothing")
+                self.assertEqual(
+                    (self.count_changes(node), node.hello["segment_id"]),
+                    (number, before),
+                    "a planned reboot costs nothing",
+                )
 
     def test_finished_restore_outlives_a_power_cut(self) -> None:
         with Journaled(root='journal = "1s"', seed=SEED, snapd=True) as grid:
@@ -344,13 +385,15 @@ class AsyncJournal(unittest.TestCase):
                 response = node.call("multi", **self.request_fields(number + 1))
                 number += response["status"] == "OK"
                 return response["status"] == "RESOURCE_EXHAUSTED"
+
             wait_until(is_refused)
             os.unlink(f"{grid.disk}/broken")
             wait_until(lambda: not is_refused())
             self.assertEqual(self.count_changes(node), number)
 
     def test_snapshots_wait_for_the_disk(self) -> None:
-        """A snapshot waits for the journal's sync, or the node could recover to a state older than its newest snapshot."""
+        """A snapshot waits for the journal's sync, or the node could recover to a state older than its newest
+        snapshot."""
         with Journaled(root='journal = "1s"', snapd=True) as grid:
             for text in ("first", "other"):
                 grid.mcomp("write", 100, "--text", text)
@@ -444,12 +487,17 @@ class Startup(unittest.TestCase):
             self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
             with open(f"{grid.disk}/broken", "wb"):
                 pass
-            wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False).stderr)
+            wait_until(
+                lambda: b"cannot write its journal"
+                in grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False).stderr
+            )
             reported = grid.mcomp("status")
             self.assertIn(b"failed", reported.stdout)
             self.assertIn(b"the journal of node 0 takes no changes", reported.stderr)
             findings = json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
-            self.assertIn("takes no changes", " ".join(finding["text"] for finding in findings if finding["check"] == "journal"))
+            self.assertIn(
+                "takes no changes", " ".join(finding["text"] for finding in findings if finding["check"] == "journal")
+            )
             os.unlink(f"{grid.disk}/broken")
 
     def test_reset_deletes_the_journal(self) -> None:
@@ -466,17 +514,24 @@ class Startup(unittest.TestCase):
             broken = f"{grid.disk}/broken"
             with open(broken, "wb"):
                 pass
-            wait_until(lambda: b"nothing was done" in grid.mcomp("write", 100, "--text", "wrong", "--timeout", "1s", check=False).stderr)
+            wait_until(
+                lambda: b"nothing was done"
+                in grid.mcomp("write", 100, "--text", "wrong", "--timeout", "1s", check=False).stderr
+            )
             os.unlink(broken)
-            wait_until(lambda: grid.mcomp("write", 200, "--text", "works", "--timeout", "1s", check=False).returncode == 0)
+            wait_until(
+                lambda: grid.mcomp("write", 200, "--text", "works", "--timeout", "1s", check=False).returncode == 0
+            )
             before = self.read(grid)
-            self.assertIn(before, (b"saved", b"wrong"))  # the first write may have been applied before the disk failure was noticed
+            # the first write may have been applied before the disk failure was noticed
+            self.assertIn(before, (b"saved", b"wrong"))
             grid.cut_power(0)
             grid.start()
             self.assertEqual((self.read(grid), self.read(grid, 200)), (before, b"works"))
             with open(broken, "wb"):
                 pass
-            grid.mcomp("write", 100, "--text", "later", check=False)  # applied, but never confirmed: the node closes the connection
+            # applied, but never confirmed: the node closes the connection
+            grid.mcomp("write", 100, "--text", "later", check=False)
             self.assertEqual(grid.kill(0, 15), 0, "a broken disk must not keep a server from its end")
             os.unlink(broken)
             grid.start()
@@ -486,13 +541,18 @@ class Startup(unittest.TestCase):
             self.assertEqual(self.read(grid), b"later", "the journal did not get what the last server could not write")
 
     def test_clients_are_told_that_the_disk_is_broken(self) -> None:
-        """Covers every kind of change, and requests that were already waiting. Durable data stays readable, and locks stay held."""
+        """Covers every kind of change, and requests that were already waiting. Durable data stays readable, and locks
+        stay held."""
         with Journaled(segment_size="2MiB") as grid, LockHolder(grid) as holder, Connection(grid.port()) as waiting:
+
             def is_refused(*command: str | int) -> None:
                 def check(time_out: str) -> None:
                     done = grid.mcomp(*command, "--timeout", time_out, check=False)
                     assert_answered(done.stderr)
-                    self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
+                    self.assertEqual(
+                        (done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr)
+                    )
+
                 with_timeout_option(self, check)
 
             def renewals() -> int:
@@ -507,9 +567,15 @@ class Startup(unittest.TestCase):
             with open(broken, "wb"):
                 pass
             waiting.send("write", address=1800 << 10, data=b"later")
-            wait_until(lambda: b"later" in segment_data(f"{SHARED_MEMORY}/mcomp.{grid.name}.0"), what="the write to reach the memory")
+            wait_until(
+                lambda: b"later" in segment_data(f"{SHARED_MEMORY}/mcomp.{grid.name}.0"),
+                what="the write to reach the memory",
+            )
             # Until the server notices the failure, these writes are applied too.
-            wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 1800 << 10, "--text", "later", "--timeout", "1s", check=False).stderr)
+            wait_until(
+                lambda: b"cannot write its journal"
+                in grid.mcomp("write", 1800 << 10, "--text", "later", "--timeout", "1s", check=False).stderr
+            )
             is_refused("add", 8, 1)
             is_refused("region", "create", "two", 64)
             is_refused("dict", "put", "one", "key", "other")
@@ -520,11 +586,16 @@ class Startup(unittest.TestCase):
                 saved, later = {"address": 100, "length": 5}, {"address": 1800 << 10, "length": 5}
                 self.assertEqual(reader.call("multi", reads=[saved])["multi"]["data"], [b"saved"])
                 self.assertIn("cannot write its journal", reader.call("multi", reads=[saved, later])["message"])
-                self.assertIn("cannot write its journal", reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"])
+                self.assertIn(
+                    "cannot write its journal",
+                    reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"],
+                )
             self.assertRaises(Closed, waiting.receive)  # the node closes the connection, so that the client can retry
             before = renewals()
             wait_until(lambda: renewals() > before + 3)  # three renewals per lease
-            self.assertEqual((json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"], holder.call("held")), (1, "1"))
+            self.assertEqual(
+                (json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"], holder.call("held")), (1, "1")
+            )
             os.unlink(broken)
             wait_until(lambda: grid.mcomp("add", 8, 1, "--timeout", "1s", check=False).returncode == 0)
             self.assertEqual((self.read(grid, 1800 << 10), holder.call("release")), (b"later", "released"))

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""With journal = "1s" on three nodes, a power cut of all machines leaves the grid as it was at one instant, with no partial transaction. The machines' clocks
-step forward and back meanwhile.
+"""With journal = "1s" on three nodes, a power cut of all machines leaves the grid as it was at one instant, with no
+partial transaction. The machines' clocks step forward and back meanwhile.
 
-MCOMP_TEST_SEED repeats a run. MCOMP_TEST_ROUNDS=20 runs 20 power cuts under load, and also fails if one loses more than two seconds."""
+MCOMP_TEST_SEED repeats a run. MCOMP_TEST_ROUNDS=20 runs 20 power cuts under load, and also fails if one loses more than
+two seconds."""
+
 from __future__ import annotations
 
 import json
@@ -33,8 +35,15 @@ class PowerCutGrid(Journaled):
     """Three machines, each with a server and a snapshot process."""
 
     def __init__(self, on_loss: str = "ask", **options: object) -> None:
-        super().__init__(nodes=NODES, root=f'journal = "1s"\non_loss = "{on_loss}"', seed=SEED, segment_size="1MiB", snapd=True, step_clocks=True,
-                         **options)
+        super().__init__(
+            nodes=NODES,
+            root=f'journal = "1s"\non_loss = "{on_loss}"',
+            seed=SEED,
+            segment_size="1MiB",
+            snapd=True,
+            step_clocks=True,
+            **options,
+        )
 
     def cut_power(self, *nodes: int) -> None:
         for node in nodes:
@@ -43,12 +52,13 @@ class PowerCutGrid(Journaled):
         super().cut_power(*nodes)
 
     def restart_with_power_cuts(self, *nodes: int) -> int:
-        """Starts the nodes, with random further power cuts and kills during recovery. Returns the number of those interruptions."""
+        """Starts the nodes, with random further power cuts and kills during recovery. Returns the number of those
+        interruptions."""
         again = 0
-        while self.rng.random() < .4:
+        while self.rng.random() < 0.4:
             self.start(*nodes)
             idle(self.rng.random() * 2)
-            if self.rng.random() < .5:
+            if self.rng.random() < 0.5:
                 self.cut_power(*nodes)
             else:
                 self.kill(nodes[0])
@@ -66,23 +76,33 @@ class PowerCutGrid(Journaled):
 
         def is_marked() -> bool:
             now = time.monotonic()
-            return all(node.get("journal_unmarked_ms", 1 << 60) / 1000 < now - begin for node in json.loads(self.mcomp("--json", "status").stdout))
+            return all(
+                node.get("journal_unmarked_ms", 1 << 60) / 1000 < now - begin
+                for node in json.loads(self.mcomp("--json", "status").stdout)
+            )
+
         wait_until(is_marked)
 
     def recovery_states(self) -> list[dict[str, Any]]:
         """Returns each node's entry in the output of `mcomp recover`."""
-        nodes: list[dict[str, Any]] = json.loads(self.mcomp("--json", "recover", "--timeout", "5s", check=False).stdout)["nodes"]
+        nodes: list[dict[str, Any]] = json.loads(
+            self.mcomp("--json", "recover", "--timeout", "5s", check=False).stdout
+        )["nodes"]
         return nodes
 
 
 class Load:
-    """Runs transfers between all nodes, and a Chain, until the power is cut. The constructor returns after the first mark under load."""
+    """Runs transfers between all nodes, and a Chain, until the power is cut. The constructor returns after the first
+    mark under load."""
 
     def __init__(self, grid: PowerCutGrid) -> None:
         self.grid = grid
         self.chain = Chain(grid, K)
-        self.transfers = subprocess.Popen([program("transfers"), grid.config, "4", "100000000", str(SEED)], stdout=subprocess.DEVNULL,
-                                          stderr=subprocess.DEVNULL)
+        self.transfers = subprocess.Popen(
+            [program("transfers"), grid.config, "4", "100000000", str(SEED)],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         self.chain.start()
         wait_until(lambda: len(self.chain.began) > 50)
         grid.wait_for_mark()
@@ -108,7 +128,9 @@ class OneInstant(unittest.TestCase):
         chain = Chain(grid, K)
         numbers = chain.read()
         chain.close()
-        self.assertTrue(numbers[0] >= numbers[1] >= numbers[2] >= numbers[0] - 1, f"the nodes are of several instants: {numbers}")
+        self.assertTrue(
+            numbers[0] >= numbers[1] >= numbers[2] >= numbers[0] - 1, f"the nodes are of several instants: {numbers}"
+        )
         return numbers
 
     def test_power_cuts_of_all_machines(self) -> None:
@@ -124,26 +146,40 @@ class OneInstant(unittest.TestCase):
                 numbers = self.assert_consistent(grid)
                 self.assertGreaterEqual(numbers[2], load.chain.first, "changes from before a mark are lost")
                 lost_s = load.chain.lost_s(numbers[0], cut_ns)
-                print(f"power cut {number + 1}, {again} more while the nodes came back: {numbers} of {load.chain.first + len(load.chain.began) - 1}, "
-                      f"{lost_s:.2f} s are lost", flush=True)
+                print(
+                    f"power cut {number + 1}, {again} more while the nodes came back: {numbers} of {load.chain.first + len(load.chain.began) - 1}, "
+                    f"{lost_s:.2f} s are lost",
+                    flush=True,
+                )
                 if ROUNDS:
                     self.assertLessEqual(lost_s, MAX_LOSS_S)
-            self.assertRegex(grid.mcomp("doctor", check=False).stdout.decode(), r"(?m)^hint +memory +node 0 lost its own, and went back to .* with all nodes")
+            self.assertRegex(
+                grid.mcomp("doctor", check=False).stdout.decode(),
+                r"(?m)^hint +memory +node 0 lost its own, and went back to .* with all nodes",
+            )
 
     def test_power_cut_during_a_snapshot_or_a_restore(self) -> None:
         with PowerCutGrid() as grid:
-            for number, command in enumerate((("now",), ("restore", "--yes", "newest"), ("now",), ("restore", "--yes", "newest"))):
+            for number, command in enumerate(
+                (("now",), ("restore", "--yes", "newest"), ("now",), ("restore", "--yes", "newest"))
+            ):
                 load = Load(grid)
                 if number == 0:
                     self.assertEqual(take(grid)["status"], "OK")
-                with subprocess.Popen([program("mcomp"), "-c", grid.config, "snapshot", *command], stdout=subprocess.DEVNULL,
-                                      stderr=subprocess.DEVNULL) as command_process:
+                with subprocess.Popen(
+                    [program("mcomp"), "-c", grid.config, "snapshot", *command],
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                ) as command_process:
                     idle(self.rng.random() / 2)
                     grid.cut_power(*range(NODES))
                     command_process.kill()
                 load.stop()
                 again = grid.restart_with_power_cuts(*range(NODES))
-                print(f"power cut during 'snapshot {command[0]}', {again} more: {self.assert_consistent(grid)}", flush=True)
+                print(
+                    f"power cut during 'snapshot {command[0]}', {again} more: {self.assert_consistent(grid)}",
+                    flush=True,
+                )
 
     def test_snapshot_is_used_only_if_newer_than_the_mark(self) -> None:
         with PowerCutGrid(on_loss="empty") as grid:  # on_loss does not apply when all nodes lose their memory
@@ -204,7 +240,11 @@ class OneInstant(unittest.TestCase):
             grid.mcomp("read", K, 1)
             self.load.stop()
             wait_until(lambda: prepared_transactions(grid) == [])
-            self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
+            self.assertEqual(
+                sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64),
+                0,
+                "half a transaction is there",
+            )
 
     def test_recover_offers_the_journal(self) -> None:
         with PowerCutGrid() as grid:
@@ -215,7 +255,11 @@ class OneInstant(unittest.TestCase):
             self.assertIn(b"node 1 gets all that its journal has", grid.mcomp("recover", check=False).stdout)
             self.assertIn(b"3 of 3 nodes serve", grid.mcomp("recover", "--yes", "journal").stdout)
             wait_until(lambda: prepared_transactions(grid) == [])
-            self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
+            self.assertEqual(
+                sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64),
+                0,
+                "half a transaction is there",
+            )
 
     def test_lost_journal_needs_an_operator_decision(self) -> None:
         with PowerCutGrid() as grid:
@@ -237,7 +281,11 @@ class OneInstant(unittest.TestCase):
             grid.kill(1, signal.SIGTERM)
             grid.start(1)
             grid.start_snapd()
-            wait_until(lambda: all(node.get("journal") == "whole" for node in json.loads(grid.mcomp("--json", "status").stdout)))
+            wait_until(
+                lambda: all(
+                    node.get("journal") == "whole" for node in json.loads(grid.mcomp("--json", "status").stdout)
+                )
+            )
             load = Load(grid)
             grid.cut_power(*range(NODES))
             load.stop()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Point-in-time reads and restores: a grid with a journal reproduces any past state that clients observed."""
+
 from __future__ import annotations
 
 import json
@@ -41,13 +42,17 @@ class Writer(threading.Thread):
             while not self.stopping:
                 word = struct.pack("<Q", len(self.write_times) + 1)
                 begin = time.time_ns()
-                response = connection.call("multi", writes=[{"address": 0, "data": word}, {"address": FAR, "data": word}])
+                response = connection.call(
+                    "multi", writes=[{"address": 0, "data": word}, {"address": FAR, "data": word}]
+                )
                 assert response["status"] == "OK", response
                 self.write_times.append((begin, time.time_ns()))
 
     def bounds(self, timestamp: int, lag: int) -> tuple[int, int]:
         """Returns the lowest and the highest value that the counters can have had at this time."""
-        return sum(1 for _, end in self.write_times if end < timestamp - lag), sum(1 for begin, _ in self.write_times if begin <= timestamp)
+        return sum(1 for _, end in self.write_times if end < timestamp - lag), sum(
+            1 for begin, _ in self.write_times if begin <= timestamp
+        )
 
 
 class Chain(threading.Thread):
@@ -63,7 +68,9 @@ class Chain(threading.Thread):
     def write(self, node: int, number: int) -> bool:
         try:
             address = (node + 1 << 20) - 8
-            return self.connections[node].call("write", address=address, data=struct.pack("<Q", number))["status"] == "OK"
+            return (
+                self.connections[node].call("write", address=address, data=struct.pack("<Q", number))["status"] == "OK"
+            )
         except (OSError, Closed):
             self.connections[node].close()
             try:
@@ -88,12 +95,30 @@ class Past(unittest.TestCase):
         (port,) = neighbours(1)
         self.addCleanup(port.close)
         config = grid.path("past.cfg")
-        with subprocess.Popen([program("mcomp"), "-c", grid.config, "serve", timestamp, "--listen", f"127.0.0.1:{port.number}", "--write-config", config],
-                              stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as server:
+        with subprocess.Popen(
+            [
+                program("mcomp"),
+                "-c",
+                grid.config,
+                "serve",
+                timestamp,
+                "--listen",
+                f"127.0.0.1:{port.number}",
+                "--write-config",
+                config,
+            ],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as server:
             try:
                 self.assertIn("read-only", server.stdout.readline() or server.stderr.read())
-                words = [subprocess.run([program("mcomp"), "-c", config, "read", str(at), "8", "--raw"], capture_output=True, check=True).stdout
-                         for at in (0, FAR)]
+                words = [
+                    subprocess.run(
+                        [program("mcomp"), "-c", config, "read", str(at), "8", "--raw"], capture_output=True, check=True
+                    ).stdout
+                    for at in (0, FAR)
+                ]
             finally:
                 server.send_signal(signal.SIGTERM)
                 wait_for_end(server)
@@ -105,14 +130,17 @@ class Past(unittest.TestCase):
             since = time.time_ns()
             writer.start()
             try:
-                wait_until(lambda: time.time_ns() > since + 3 * 10 ** 9 and len(writer.write_times) > 1000)
+                wait_until(lambda: time.time_ns() > since + 3 * 10**9 and len(writer.write_times) > 1000)
                 now, rng = time.time_ns(), random.Random(3)
                 timestamps = sorted(rng.randrange(since, now) for _ in range(MOMENTS))
                 for timestamp in timestamps:
-                    first, second = self.serve(grid, f"@{timestamp // 10 ** 9}.{timestamp % 10 ** 9:09}")
+                    first, second = self.serve(grid, f"@{timestamp // 10**9}.{timestamp % 10**9:09}")
                     self.assertEqual(first, second, "half a request is there")
                     least, most = writer.bounds(timestamp, LAG_NS[mode])
-                    print(f"{mode}: {(timestamp - since) / 1e9:.3f} s after the beginning: {first}, noted: {least} to {most}", flush=True)
+                    print(
+                        f"{mode}: {(timestamp - since) / 1e9:.3f} s after the beginning: {first}, noted: {least} to {most}",
+                        flush=True,
+                    )
                     self.assertLessEqual(least, first)
                     self.assertLessEqual(first, most)
             finally:
@@ -127,14 +155,17 @@ class Past(unittest.TestCase):
 
     def fetch(self, grid: Journaled, timestamp: int, check: bool = True) -> File | None:
         path = grid.path("past.mcsnap")
-        done = grid.mcomp("snapshot", "fetch", f"@{timestamp // 10 ** 9}.{timestamp % 10 ** 9:09}", path, check=check)
+        done = grid.mcomp("snapshot", "fetch", f"@{timestamp // 10**9}.{timestamp % 10**9:09}", path, check=check)
         return None if done.returncode else File(path)
 
     def wait_for_mark(self, grid: Journaled, after: int) -> int:
-        """Waits for a mark later than `after` that all journals share, and returns its time. Marks are rare on a busy machine."""
+        """Waits for a mark later than `after` that all journals share, and returns its time. Marks are rare on a busy
+        machine."""
+
         def poll() -> int:
             file = self.fetch(grid, time.time_ns(), check=False)
             return file.header["cut_utc_ns"] if file and file.header["cut_utc_ns"] > after else 0
+
         return wait_until(poll)
 
     def test_chunks_name_their_moment(self) -> None:
@@ -142,14 +173,23 @@ class Past(unittest.TestCase):
         with Journaled(snapd=True) as grid, Exchange(grid) as exchange:
             grid.mcomp("write", 0, "--text", "data")
             name = f"@{time.time_ns()}"
-            header = wait_until(lambda: exchange.call("pull_file", name=name, header=True).get("pull", {}).get("header"), what="the rebuild")
-            part = wait_until(lambda: (one := exchange.call("pull_file", name=name)["pull"]).get("chunk") and one, what="the data")
+            header = wait_until(
+                lambda: exchange.call("pull_file", name=name, header=True).get("pull", {}).get("header"),
+                what="the rebuild",
+            )
+            part = wait_until(
+                lambda: (one := exchange.call("pull_file", name=name)["pull"]).get("chunk") and one, what="the data"
+            )
             self.assertEqual(part["header"]["cut_utc_ns"], header["cut_utc_ns"])
 
     def test_several_nodes_show_one_instant(self) -> None:
         """At every past time, the balances sum to zero, and the chain's counters are in order."""
-        with Journaled(nodes=3, snapd=True) as grid, \
-                subprocess.Popen([program("transfers"), grid.config, "4", "1000000", "1"], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as clients:
+        with (
+            Journaled(nodes=3, snapd=True) as grid,
+            subprocess.Popen(
+                [program("transfers"), grid.config, "4", "1000000", "1"], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+            ) as clients,
+        ):
             chain = Chain(grid)
             chain.start()
             try:
@@ -160,15 +200,22 @@ class Past(unittest.TestCase):
                 now, rng = self.wait_for_mark(grid, time.time_ns()), random.Random(5)
                 for timestamp in sorted(rng.randrange(begin, now) for _ in range(MOMENTS)):
                     file = self.fetch(grid, timestamp)
-                    nodes = [file.image()[node << 20:node + 1 << 20] for node in range(3)]
-                    accounts = [[struct.unpack_from("<Q", node, i * LINE)[0] for i in range(ACCOUNTS)] for node in nodes]
-                    self.assertEqual(sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "half a transaction is there")
+                    nodes = [file.image()[node << 20 : node + 1 << 20] for node in range(3)]
+                    accounts = [
+                        [struct.unpack_from("<Q", node, i * LINE)[0] for i in range(ACCOUNTS)] for node in nodes
+                    ]
+                    self.assertEqual(
+                        sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "half a transaction is there"
+                    )
                     counts = [struct.unpack("<Q", node[-8:])[0] for node in nodes]
                     self.assertTrue(counts[0] >= counts[1] >= counts[2] >= counts[0] - 1, counts)
                     most = sum(1 for start in chain.write_times if start <= timestamp)
                     self.assertLessEqual(counts[0], most, "it is newer than the moment")
                     shown = file.header["cut_utc_ns"]
-                    print(f"{(timestamp - begin) / 1e9:.3f} s after the beginning: {counts}, of {(timestamp - shown) / 1e9:.3f} s before", flush=True)
+                    print(
+                        f"{(timestamp - begin) / 1e9:.3f} s after the beginning: {counts}, of {(timestamp - shown) / 1e9:.3f} s before",
+                        flush=True,
+                    )
                     self.assertLessEqual(shown, timestamp)
             finally:
                 chain.stopping = True
@@ -177,6 +224,7 @@ class Past(unittest.TestCase):
 
     def test_commands_accept_a_time_instead_of_a_snapshot(self) -> None:
         with Journaled(segment_size=K, snapd=True) as grid:
+
             def past(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[bytes]:
                 return grid.mcomp("snapshot", *arguments, check=check)
 
@@ -194,26 +242,36 @@ class Past(unittest.TestCase):
             write_text("third")
             for timestamp, text in ((first, b"first"), (second, b"other"), ("@-0s", b"third")):
                 self.assertEqual(past("read", timestamp, "100", "5", "--raw").stdout, text)
-            self.assertIn(b"0x0000000000000064  0x0000000000000068  5 B", past("diff", first, second, check=False).stdout)
+            self.assertIn(
+                b"0x0000000000000064  0x0000000000000068  5 B", past("diff", first, second, check=False).stdout
+            )
             self.assertIn(b"1 stored", past("show", first).stdout)
             past("fetch", first, grid.path("first.mcsnap"))
             self.assertIn(b"sound", past("verify", grid.path("first.mcsnap")).stdout)
             past("restore", "--yes", second)
             self.assertEqual(grid.mcomp("read", 100, 5, "--raw").stdout, b"other")
             self.assertEqual(past("read", "@-0s", "100", "5", "--raw").stdout, b"other")
-            for timestamp, message in (("@-1h", b"has had all data since"), ("@25:00", b"write @-5min"), ("@2999-01-01T00:00Z", b"still to come")):
+            for timestamp, message in (
+                ("@-1h", b"has had all data since"),
+                ("@25:00", b"write @-5min"),
+                ("@2999-01-01T00:00Z", b"still to come"),
+            ):
                 refused = past("read", timestamp, "100", "5", check=False)
                 self.assertEqual(refused.returncode, 1)
                 self.assertIn(message, refused.stderr)
 
     def test_single_dictionary_is_restored(self) -> None:
         with Journaled(segment_size=K, snapd=True) as grid:
+
             def entries(name: str) -> dict[str, object]:
                 lines = grid.mcomp("dict", "save", name, "-").stdout.splitlines()
                 return {entry["key"]: entry["value"] for entry in map(json.loads, lines)}
 
-            many = "".join(f'{{"key": "user {i}", "value": {{"name": "{"x" * (i % 50 or i * 40)}"}}}}\n' for i in range(3000))
-            grid.mcomp("dict", "put", "others", "a", "old")  # first, since the other dictionary grows until it has the rest of the node
+            many = "".join(
+                f'{{"key": "user {i}", "value": {{"name": "{"x" * (i % 50 or i * 40)}"}}}}\n' for i in range(3000)
+            )
+            # first, since the other dictionary grows until it has the rest of the node
+            grid.mcomp("dict", "put", "others", "a", "old")
             grid.mcomp("dict", "load", "sessions", "-", stdin=many.encode())
             grid.mcomp("dict", "add", "sessions", "visits", 5)
             grid.mcomp("dict", "put", "sessions", "soon over", "x", "--expire", "1ms")
@@ -233,11 +291,21 @@ class Past(unittest.TestCase):
 
     def test_dictionary_on_several_nodes_is_restored_completely(self) -> None:
         with Journaled(nodes=3, root="", segment_size="8MiB", snapd=True) as grid:
+
             def entries() -> dict[str, object]:
-                return {entry["key"]: entry["value"] for entry in map(json.loads, grid.mcomp("dict", "save", "one", "-").stdout.splitlines())}
+                return {
+                    entry["key"]: entry["value"]
+                    for entry in map(json.loads, grid.mcomp("dict", "save", "one", "-").stdout.splitlines())
+                }
 
             grid.mcomp("dict", "create", "one", "3MiB", "--nodes", "all")
-            grid.mcomp("dict", "load", "one", "-", stdin="".join(f'{{"key": "{i}", "value": "{"x" * (i % 90 * 90)}"}}\n' for i in range(1000)).encode())
+            grid.mcomp(
+                "dict",
+                "load",
+                "one",
+                "-",
+                stdin="".join(f'{{"key": "{i}", "value": "{"x" * (i % 90 * 90)}"}}\n' for i in range(1000)).encode(),
+            )
             was = entries()
             self.assertEqual(take(grid)["status"], "OK")
             for nodes in (3, 2):  # first the original dictionary, then one that was dropped and recreated
@@ -253,7 +321,9 @@ class Past(unittest.TestCase):
             self.assertIn(b"restore dict/one", refused.stderr)
 
     def test_single_region_or_range_is_restored(self) -> None:
-        with Journaled(nodes=2, root="", segment_size="32MiB", snapd=True) as grid:  # restoring a region needs no journal: any snapshot will do
+        # restoring a region needs no journal: any snapshot will do
+        with Journaled(nodes=2, root="", segment_size="32MiB", snapd=True) as grid:
+
             def read(*location: object) -> bytes:
                 return grid.mcomp("read", *location, "--raw").stdout
 
@@ -285,8 +355,19 @@ class Past(unittest.TestCase):
                 restore(name)
             self.assertEqual(json.loads(grid.mcomp("--json", "jobs", "take", "letters").stdout)["value"], "one")
             grid.mcomp("log", "append", "events", "second")
-            self.assertEqual([json.loads(line)["value"] for line in grid.mcomp("--json", "log", "read", "events").stdout.splitlines()], ["first", "second"])
-            for location, message in ((("jobs/mails",), b"would run again"), (("smal",), b"small"), (("small", 101), b"do not fit"), ((0,), b"LEN is missing")):
+            self.assertEqual(
+                [
+                    json.loads(line)["value"]
+                    for line in grid.mcomp("--json", "log", "read", "events").stdout.splitlines()
+                ],
+                ["first", "second"],
+            )
+            for location, message in (
+                (("jobs/mails",), b"would run again"),
+                (("smal",), b"small"),
+                (("small", 101), b"do not fit"),
+                ((0,), b"LEN is missing"),
+            ):
                 refused = restore(*location, check=False)
                 self.assertNotEqual(refused.returncode, 0)
                 self.assertIn(message, refused.stderr)

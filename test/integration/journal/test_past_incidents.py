@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """After clock steps, power cuts and restores, a read of a past time returns the data of that time, or is refused."""
+
 from __future__ import annotations
 
 import calendar
@@ -26,7 +27,8 @@ ASYNC_JOURNAL = 'journal = "1s" on_loss = "ask"'
 
 
 class ClockedGrid(Journaled):
-    """A grid with one wall clock for each node. The command line uses that of node 0. Texts are written to the last node."""
+    """A grid with one wall clock for each node. The command line uses that of node 0. Texts are written to the last
+    node."""
 
     def __init__(self, nodes: int, root: str = 'journal = "always"') -> None:
         super().__init__(nodes=nodes, root=root, snapd=True, clocks=[WallClock() for _ in range(nodes)])
@@ -50,7 +52,13 @@ class ClockedGrid(Journaled):
     def last_marked(self) -> float:
         """Returns a monotonic time after which each node has written a mark."""
         asked = time.monotonic()
-        return asked - max(node.get("journal_unmarked_ms", 1 << 60) for node in json.loads(self.mcomp("--json", "status").stdout)) / 1000
+        return (
+            asked
+            - max(
+                node.get("journal_unmarked_ms", 1 << 60) for node in json.loads(self.mcomp("--json", "status").stdout)
+            )
+            / 1000
+        )
 
     def wait_for_mark(self) -> None:
         begin = time.monotonic()
@@ -65,9 +73,25 @@ class ClockedGrid(Journaled):
 
     def read(self, timestamp: float | str) -> str:
         """Returns the data that was stored at that time, or the error message."""
-        done = subprocess.run([program("mcomp"), "-c", self.config, "--timeout", PATIENCE, "snapshot", "read",
-                               timestamp if isinstance(timestamp, str) else f"@{timestamp:.6f}", str(self.address), "3", "--raw"],
-                              env={**os.environ, **self.clocks[0].environment}, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [
+                program("mcomp"),
+                "-c",
+                self.config,
+                "--timeout",
+                PATIENCE,
+                "snapshot",
+                "read",
+                timestamp if isinstance(timestamp, str) else f"@{timestamp:.6f}",
+                str(self.address),
+                "3",
+                "--raw",
+            ],
+            env={**os.environ, **self.clocks[0].environment},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         return done.stderr if done.returncode else done.stdout
 
     def listed_since(self) -> float:
@@ -94,7 +118,10 @@ class Clocks(unittest.TestCase):
                 for text, offset_s in (("one", 0), ("two", -3600), ("end", 3600)):
                     grid.set_clocks(offset_s)
                     timestamps[text] = grid.store(text)
-                self.assertEqual({text: grid.read(timestamp) for text, timestamp in timestamps.items()}, {text: text for text in timestamps})
+                self.assertEqual(
+                    {text: grid.read(timestamp) for text, timestamp in timestamps.items()},
+                    {text: text for text in timestamps},
+                )
                 self.assertIn("skipped this time", grid.read(timestamps["one"] + 1800))
 
     def test_now_follows_the_clocks_of_the_nodes(self) -> None:
@@ -135,7 +162,8 @@ class Clocks(unittest.TestCase):
             self.assertGreater(wait_until(grid.listed_since), timestamp)
 
     def test_relative_time_counts_across_a_step(self) -> None:
-        """The clock step is longer than the journal's age, so a relative time that ignored the step would be refused."""
+        """The clock step is longer than the journal's age, so a relative time that ignored the step would be
+        refused."""
         for nodes in (1, 2):
             with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
                 since = grid.store("old")
@@ -226,7 +254,11 @@ class Incidents(unittest.TestCase):
             self.assertEqual(grid.run("--salvage-journal").returncode, 0)
             grid.start()
             grid.start_snapd()
-            advice = wait_until(lambda: re.search(r"'mcomp snapshot restore (\S+)' uses it", grid.mcomp("recover", check=False).stdout.decode()))
+            advice = wait_until(
+                lambda: re.search(
+                    r"'mcomp snapshot restore (\S+)' uses it", grid.mcomp("recover", check=False).stdout.decode()
+                )
+            )
             grid.mcomp("snapshot", "restore", "--yes", advice[1])
             self.assertEqual(grid.mcomp("read", 0, 3, "--raw").stdout, b"two")
 

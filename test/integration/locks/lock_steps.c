@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A scripted lock holder for test_locks.py. `lock_steps CONFIG` reads commands, and prints one line for each:
  *
- *      take PLACE [shared] [now] [short|5s]  "taken NUMBER", or a status. Uses the shortest lease, 5 s, or by default the longest.
+ *      take PLACE [shared] [now] [short|5s]  "taken NUMBER", or a status. Uses the shortest lease, 5 s, or by default
+ *                                            the longest.
  *      write ADDRESS TEXT                    The status of a write that is fenced by the lock.
- *      next ADDRESS TEXT                     Waits until ADDRESS holds TEXT, overwrites it with x, and prints the transaction's status.
- *      many ADDRESS N                        Requests the lock N times, more than a node allows one client. Prints the number of refusals and
- *                                            their message, once the first request has been released and the second one granted.
+ *      next ADDRESS TEXT                     Waits until ADDRESS holds TEXT, overwrites it with x, and prints the
+ *                                            transaction's status.
+ *      many ADDRESS N                        Requests the lock N times, more than a node allows one client. Prints the
+ *                                            number of refusals and their message, once the first request has been
+ *                                            released and the second one granted.
  *      held                                  1 if the library believes that it holds the lock, otherwise 0.
  *      release                               "released" */
 #include <inttypes.h>
@@ -23,7 +26,8 @@ static struct mcomp_error error;
 
 static void take_lock(const char *location, const char *flags)
 {
-    struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL, .no_wait = strstr(flags, "now") != NULL};
+    struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL,
+                                         .no_wait = strstr(flags, "now") != NULL};
     options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
     uint64_t address;
     enum mcomp_status status = mcomp_lock_find(grid, location, &address, MCOMP_NO_TIMEOUT, &error);
@@ -88,7 +92,8 @@ static void take_many(const char *address, unsigned count)
     struct results results = {0};
     enum mcomp_status status = mcomp_queue_open(grid, &queue, &error);
     for (unsigned i = 0; i < count && status == MCOMP_OK; i++)
-        status = mcomp_queue_lock_take(queue, strtoull(address, NULL, 0), NULL, i == 0 ? &first : &other, MCOMP_NO_TIMEOUT, count_result, &results, &error);
+        status = mcomp_queue_lock_take(queue, strtoull(address, NULL, 0), NULL, i == 0 ? &first : &other,
+                                       MCOMP_NO_TIMEOUT, count_result, &results, &error);
     if (status != MCOMP_OK) {
         printf("%s\n", error.text);
         return;

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Held locks and waiting requests during every event that affects a node or its memory. See docs/use/locks.md."""
+
 from __future__ import annotations
 
 import json
@@ -25,14 +26,34 @@ MONEY = b"1000EURO"
 
 
 class LockCommand:
-    """An `mcomp lock` process. It prints its fence once it has the lock, and holds the lock until finish(). Its lease is long, for slow machines."""
+    """An `mcomp lock` process. It prints its fence once it has the lock, and holds the lock until finish(). Its lease
+    is long, for slow machines."""
 
     def __init__(self, grid: Grid, location: str | int, *options: str) -> None:
         script = "echo $MCOMP_FENCE; exec cat"
         self.grid = grid
-        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "--timeout", PATIENCE, "lock", "--lease", "30s", *options,
-                                         str(location), "--", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                        stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            [
+                program("mcomp"),
+                "--config",
+                grid.config,
+                "--timeout",
+                PATIENCE,
+                "lock",
+                "--lease",
+                "30s",
+                *options,
+                str(location),
+                "--",
+                "sh",
+                "-c",
+                script,
+            ],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         self.fence = ""
 
     def __enter__(self) -> Self:
@@ -71,7 +92,10 @@ class LockTestCase(unittest.TestCase):
         return self.enterContext(LockCommand(grid, location, *options))
 
     def wait_for_waiters(self, grid: Grid, location: str | int, waiting: int) -> None:
-        wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", location).stdout)["waiting"] == waiting, what=f"{waiting} requests for {location}")
+        wait_until(
+            lambda: json.loads(grid.mcomp("--json", "lock", "list", location).stdout)["waiting"] == waiting,
+            what=f"{waiting} requests for {location}",
+        )
 
     def queue_up(self, grid: Grid, location: str | int, count: int) -> list[LockCommand]:
         """Starts `count` commands. The first holds the lock, and the others wait in order."""
@@ -118,6 +142,7 @@ class Restarts(LockTestCase):
 
     def test_rolling_restart_with_one_copy(self) -> None:
         with Grid(nodes=3) as grid:
+
             def restart(node: int) -> None:
                 self.assertEqual(grid.kill(node, signal.SIGTERM), 0)
                 grid.start(node)
@@ -126,6 +151,7 @@ class Restarts(LockTestCase):
 
     def test_rolling_restart_with_two_copies(self) -> None:
         with Pairs(nodes=3) as grid:
+
             def restart(node: int) -> None:
                 self.assertEqual(grid.kill(node, signal.SIGTERM), 0)
                 grid.start(node)
@@ -145,7 +171,8 @@ class Restarts(LockTestCase):
             self.assert_order(line)
 
     def test_lock_granted_by_release_0_2(self) -> None:
-        """Servers of release 0.2 put the id of their own segment into TakeResult.memory, and the node's other process does not know it."""
+        """Servers of release 0.2 put the id of their own segment into TakeResult.memory, and the node's other process
+        does not know it."""
         with Pairs(nodes=3) as grid:
             ticket = {"address": 8, "owner": os.urandom(16), "ticket": 1, "lease_ms": 30000}
             with Connection(grid.port()) as home:
@@ -153,11 +180,14 @@ class Restarts(LockTestCase):
                 grid.kill(0, signal.SIGTERM)
             wait_until(lambda: grid.serves(0, second=True), what="the second process to take over")
             with Connection(grid.second_port()) as second:
-                self.assertFalse(second.call("take", **ticket, value=taken["value"] + (1 << 16), memory=12345)["take"].get("taken"))
+                self.assertFalse(
+                    second.call("take", **ticket, value=taken["value"] + (1 << 16), memory=12345)["take"].get("taken")
+                )
                 self.assertTrue(second.call("take", **ticket, value=taken["value"], memory=12345)["take"].get("taken"))
 
     def test_two_copies_are_switched_on_and_off(self) -> None:
         with Pairs(nodes=2, start=False) as grid:
+
             def restart_with(copies: int) -> None:
                 grid.write_config(copies=copies)
                 for node in range(grid.nodes):
@@ -185,10 +215,14 @@ class Restarts(LockTestCase):
 
     def test_idle_connection(self) -> None:
         """The server closes idle connections, except those of lock owners."""
-        with Grid(server='idle_timeout = "1s"') as grid, Connection(grid.port()) as holder, Connection(grid.port()) as waiting:
+        with (
+            Grid(server='idle_timeout = "1s"') as grid,
+            Connection(grid.port()) as holder,
+            Connection(grid.port()) as waiting,
+        ):
             owners = [os.urandom(16), os.urandom(16)]
             self.assertTrue(holder.call("take", address=8, owner=owners[0], ticket=1, lease_ms=30000)["take"]["taken"])
-            waiting.send("take", address=8, owner=owners[1], ticket=1, lease_ms=30000, wait_ms=0xffffffff)
+            waiting.send("take", address=8, owner=owners[1], ticket=1, lease_ms=30000, wait_ms=0xFFFFFFFF)
             for _ in range(2):
                 with Connection(grid.port()) as idle:
                     list(idle.until_closed())
@@ -197,10 +231,12 @@ class Restarts(LockTestCase):
 
 
 class ReplacedMemory(LockTestCase):
-    """Other data replaces the lock's word and must stay unchanged. The holder learns that it has lost the lock, and waiting commands look up its name again."""
+    """Other data replaces the lock's word and must stay unchanged. The holder learns that it has lost the lock, and
+    waiting commands look up its name again."""
 
     def set_up_snapshot_and_lock(self, grid: Grid) -> tuple[str, list[LockCommand]]:
-        """Takes a snapshot with the region "money", then puts a lock at that region's address. Returns the file and the commands."""
+        """Takes a snapshot with the region "money", then puts a lock at that region's address. Returns the file and the
+        commands."""
         grid.mcomp("region", "create", "money", 8)
         grid.mcomp("write", "money", stdin=MONEY)
         file = take(grid)["take_snapshot"]["file"]
@@ -268,7 +304,9 @@ class ReplacedMemory(LockTestCase):
             grid.start(1)
             self.assertIn("names of all regions and locks", grid.servers[1].log())
             wait_until(lambda: b"lost its memory" in grid.mcomp("recover", check=False).stdout)
-            self.assertIn(b"The names of all regions and locks were on node 1", grid.mcomp("recover", check=False).stdout)
+            self.assertIn(
+                b"The names of all regions and locks were on node 1", grid.mcomp("recover", check=False).stdout
+            )
             grid.mcomp("recover", "--yes", "empty")
             self.assertIn("the lock is lost", line[0].wait_until_lost())
             line[1].wait_until_held()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Take, Release, KeepOwner and Holders at the protocol level. See "Locks" in docs/reference/protocol.md."""
+
 from __future__ import annotations
 
 import json
@@ -20,7 +21,7 @@ from lib.wire import Connection
 
 K = 1 << 20
 FOR_EVER = (1 << 32) - 1
-EXCLUSIVE = 0xffff
+EXCLUSIVE = 0xFFFF
 
 
 class Owner:
@@ -36,7 +37,9 @@ class Owner:
 
     def send(self, address: int, **more: Any) -> int:
         self.tickets += 1
-        return self.connection.send("take", address=address, owner=self.id, **{"ticket": self.tickets, "name": self.name, **more})
+        return self.connection.send(
+            "take", address=address, owner=self.id, **{"ticket": self.tickets, "name": self.name, **more}
+        )
 
     def take(self, address: int, **more: Any) -> dict[str, Any]:
         self.send(address, **more)
@@ -82,7 +85,11 @@ class Locks(unittest.TestCase):
         self.assertEqual(other.read_word(8) & EXCLUSIVE, 0)
 
     def test_disconnect_releases_the_lock_and_invalidates_its_fence(self) -> None:
-        ways = {16: lambda o: o.connection.reset(), 24: lambda o: o.connection.close(), 32: lambda o: o.connection.socket.shutdown(socket.SHUT_WR)}
+        ways = {
+            16: lambda o: o.connection.reset(),
+            24: lambda o: o.connection.close(),
+            32: lambda o: o.connection.socket.shutdown(socket.SHUT_WR),
+        }
         holders, others, values = {at: self.owner() for at in ways}, {at: self.owner() for at in ways}, {}
         for address, leave in ways.items():
             values[address] = holders[address].take(address)["value"]
@@ -90,7 +97,10 @@ class Locks(unittest.TestCase):
             leave(holders[address])
         for address, other in others.items():
             self.assertTrue(other.connection.receive()["take"]["taken"])
-            fenced = {"compares": [{"address": address, "expected": values[address].to_bytes(8, "little")}], "writes": [write(4096, b"late")]}
+            fenced = {
+                "compares": [{"address": address, "expected": values[address].to_bytes(8, "little")}],
+                "writes": [write(4096, b"late")],
+            }
             self.assertEqual(said(other.connection.call("execute", items=fenced)), "ABORTED COMPARE")
 
     def test_holder_that_reconnects_in_time_keeps_its_lock(self) -> None:
@@ -112,7 +122,10 @@ class Locks(unittest.TestCase):
         owner = self.owner()
         with Connection(self.grid.port()) as client:
             session = Session(client)
-            self.assertEqual(said(session.prepare(1, [(0, session.id(1)), (1, session.id(1))], writes=[write(48, b"12345678")])), "PREPARED")
+            self.assertEqual(
+                said(session.prepare(1, [(0, session.id(1)), (1, session.id(1))], writes=[write(48, b"12345678")])),
+                "PREPARED",
+            )
             number = owner.send(48)
             self.assertTrue(owner.take(4096)["taken"])
             self.assertEqual(said(session.decide(1, False)), "ABORTED TOLD")
@@ -124,6 +137,7 @@ class Locks(unittest.TestCase):
 
         def watch_holders(seen: int) -> dict[str, Any]:
             return observer.connection.call("holders", address=56, seen=seen, wait_ms=60000)["holders"]
+
         free = watch_holders(0)
         self.assertEqual((free["value"], free["total"]), (0, 0))
         first.take(56)
@@ -136,9 +150,16 @@ class Locks(unittest.TestCase):
 
     def test_bad_requests_are_refused(self) -> None:
         owner = self.owner()
-        for status, fields in (("INVALID_ARGUMENT", {"address": 12}), ("INVALID_ARGUMENT", {"ticket": 0}), ("INVALID_ARGUMENT", {"owner": b"short"}),
-                               ("INVALID_ARGUMENT", {"lease_ms": 999}), ("INVALID_ARGUMENT", {"lease_ms": 30001}), ("INVALID_ARGUMENT", {"name": "x" * 257}),
-                               ("WRONG_NODE", {"address": K}), ("OUT_OF_RANGE", {"address": 2 * K})):
+        for status, fields in (
+            ("INVALID_ARGUMENT", {"address": 12}),
+            ("INVALID_ARGUMENT", {"ticket": 0}),
+            ("INVALID_ARGUMENT", {"owner": b"short"}),
+            ("INVALID_ARGUMENT", {"lease_ms": 999}),
+            ("INVALID_ARGUMENT", {"lease_ms": 30001}),
+            ("INVALID_ARGUMENT", {"name": "x" * 257}),
+            ("WRONG_NODE", {"address": K}),
+            ("OUT_OF_RANGE", {"address": 2 * K}),
+        ):
             response = owner.connection.call("take", **{"address": 64, "owner": owner.id, "ticket": 1, **fields})
             self.assertEqual((response["status"], bool(response["message"])), (status, True), fields)
         self.assertTrue(owner.take(64)["taken"])
@@ -147,6 +168,7 @@ class Locks(unittest.TestCase):
 
 class Waiting(unittest.TestCase):
     """Transactions that wait for their compares to match (Execute with wait_ms)."""
+
     grid: Grid
 
     @classmethod
@@ -158,7 +180,10 @@ class Waiting(unittest.TestCase):
 
     def wait_for(self, address: int, expected: bytes, **more: Any) -> int:
         """Sends a transaction that waits for the expected bytes and then clears them."""
-        items = {"compares": [{"address": address, "expected": expected}], "writes": [write(address, bytes(len(expected)))]}
+        items = {
+            "compares": [{"address": address, "expected": expected}],
+            "writes": [write(address, bytes(len(expected)))],
+        }
         return self.waiter.send("execute", items=items, **{"wait_ms": 60000, **more})
 
     def test_transaction_runs_once_its_compares_succeed(self) -> None:
@@ -213,7 +238,9 @@ class Restart(unittest.TestCase):
                 unknown = waiting.connection.call("holders", address=8)["holders"]
                 self.assertEqual((unknown["total"], unknown["unclaimed"]), (0, 1))
                 for address, ticket, had in ((8, 1, mine), (16, 2, shared)):
-                    claimed = holder.take(address, ticket=ticket, shared=had is shared, value=had["value"], memory=had["memory"])
+                    claimed = holder.take(
+                        address, ticket=ticket, shared=had is shared, value=had["value"], memory=had["memory"]
+                    )
                     self.assertEqual((claimed["taken"], claimed["value"]), (True, had["value"]))
                 waiting.send(8, wait_ms=FOR_EVER, ticket=1)
                 self.assertTrue(holder.release(8, 1))
@@ -269,7 +296,10 @@ class Library(unittest.TestCase):
 
     def test_client_over_the_request_limit_is_told_and_can_release(self) -> None:
         with LockHolder(self.grid) as holder:
-            self.assertRegex(holder.call("many 512 17000"), "^616 refused: .*16384 locks and waiting requests on this node.*release some")
+            self.assertRegex(
+                holder.call("many 512 17000"),
+                "^616 refused: .*16384 locks and waiting requests on this node.*release some",
+            )
             self.assertEqual(holder.call("take 512")[:6], "taken ")
 
     def test_a_lock_outlives_the_server(self) -> None:
@@ -277,9 +307,13 @@ class Library(unittest.TestCase):
             holder.call("take 64")
             self.grid.kill()
             self.grid.start()
-            wait_until(lambda: json.loads(self.grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
+            # the holder has reconnected
+            wait_until(lambda: json.loads(self.grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)
             other.send("take 64")
-            self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
+            self.assertEqual(
+                (holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")),
+                ("OK", "1", "released"),
+            )
             self.assertEqual(other.receive()[:6], "taken ")
 
     def test_a_holder_that_cannot_reach_the_node_gives_up(self) -> None:
@@ -297,9 +331,9 @@ class Library(unittest.TestCase):
             worker.send("next 0xc000 job")
             self.grid.kill()  # the client retries with the restarted server
             self.grid.start()
-            self.grid.mcomp("write", 0xc000, stdin=b"job")
+            self.grid.mcomp("write", 0xC000, stdin=b"job")
             self.assertEqual(worker.receive(), "OK")
-            self.assertEqual(self.grid.mcomp("read", 0xc000, 3).stdout, b"xxx")
+            self.assertEqual(self.grid.mcomp("read", 0xC000, 3).stdout, b"xxx")
 
     def test_restore_revokes_all_locks(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other, Connection(self.grid.port()) as node:
@@ -307,7 +341,12 @@ class Library(unittest.TestCase):
             held = node.call("read", address=0, length=4096)["read"]["data"]
             zeros = K - len(held)
             crc = crc32c(bytes(8) + zeros.to_bytes(8, "little") + held)
-            for step, fields in (("begin", {}), ("data", {"data": held, "zeros": zeros, "crc32c": crc}), ("end", {"phase": 1}), ("end", {"phase": 2})):
+            for step, fields in (
+                ("begin", {}),
+                ("data", {"data": held, "zeros": zeros, "crc32c": crc}),
+                ("end", {"phase": 1}),
+                ("end", {"phase": 2}),
+            ):
                 self.assertEqual(node.call(f"restore_{step}", restore_id=9, **fields)["status"], "OK", step)
             restored = node.call("read", address=0, length=len(held))["read"]["data"]
             self.assertEqual(restored, held)  # the lock's word was restored, but the lock is free

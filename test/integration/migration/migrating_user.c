@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** usage: migrating_user CONFIG SEED
  *
- *  Uses a dictionary, a job queue and an event log from several threads, while another thread forces them to migrate. Prints a line for each forced
- *  migration. At the end of its input it checks all counts, and prints "ok". Any failed call or wrong count ends it with status 1. */
+ *  Uses a dictionary, a job queue and an event log from several threads, while another thread forces them to migrate.
+ *  Prints a line for each forced migration. At the end of its input it checks all counts, and prints "ok". Any failed
+ *  call or wrong count ends it with status 1. */
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -18,9 +19,9 @@
 
 #define TIMEOUT_MS 240000u
 #define COUNTERS 16u
-#define KEYS 700u           /* Their values need about three times the dictionary's first size. */
+#define KEYS 700u /* Their values need about three times the dictionary's first size. */
 #define LONG_VALUE_BYTES 20000u
-#define BACKLOG_MAX 500u    /* jobs that are put but not done */
+#define BACKLOG_MAX 500u /* jobs that are put but not done */
 #define BLOCKERS_MAX 64u
 #define STEP_BYTES 65536u
 
@@ -62,7 +63,8 @@ static size_t value_bytes(uint32_t key)
     return key % 20 == 0 ? LONG_VALUE_BYTES : 3000;
 }
 
-/** Fills the dictionary, and then keeps replacing the values. Before a value is replaced, the previous one must be there. */
+/** Fills the dictionary, and then keeps replacing the values. Before a value is replaced, the previous one must be
+ *  there. */
 static void *fill(void *unused)
 {
     static uint8_t bytes[LONG_VALUE_BYTES];
@@ -71,9 +73,11 @@ static void *fill(void *unused)
         uint32_t key = (uint32_t)(i % KEYS);
         uint8_t round = (uint8_t)(i / KEYS);
         memset(bytes, round, value_bytes(key));
-        CALL(mcomp_dict_put, dict, &key, sizeof key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, value_bytes(key)), 0, MCOMP_PUT_ALWAYS, &before);
+        CALL(mcomp_dict_put, dict, &key, sizeof key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, value_bytes(key)), 0,
+             MCOMP_PUT_ALWAYS, &before);
         memset(bytes, round - 1, value_bytes(key));
-        REQUIRE(i < KEYS ? before.type == MCOMP_VALUE_NONE : before.bytes == value_bytes(key) && memcmp(before.data, bytes, before.bytes) == 0);
+        REQUIRE(i < KEYS ? before.type == MCOMP_VALUE_NONE
+                         : before.bytes == value_bytes(key) && memcmp(before.data, bytes, before.bytes) == 0);
         keys_stored += i < KEYS;
     }
     mcomp_value_free(&before);
@@ -117,7 +121,8 @@ static void *produce(void *unused)
             continue;
         }
         mcomp_txn_reset(txn);
-        REQUIRE(mcomp_txn_jobs_put(txn, jobs, value, 0, NULL, &error) == MCOMP_OK && mcomp_txn_log_append(txn, events, value, NULL, &error) == MCOMP_OK);
+        REQUIRE(mcomp_txn_jobs_put(txn, jobs, value, 0, NULL, &error) == MCOMP_OK &&
+                mcomp_txn_log_append(txn, events, value, NULL, &error) == MCOMP_OK);
         REQUIRE(mcomp_txn_dict_add(txn, dict, &key, sizeof key, mcomp_integer(1), 0, NULL, &error) == MCOMP_OK);
         REQUIRE(mcomp_txn_commit(txn, TIMEOUT_MS, NULL, &error) == MCOMP_OK);
         added[key]++;
@@ -183,12 +188,15 @@ static void force_migration(const char *name, bool off_node)
 {
     const struct mcomp_region_info before = look_up(name);
     uint32_t node = (uint32_t)(before.address / mcomp_segment_size(grid));
-    uint32_t blockers = create_blocker(0, 1, &(struct mcomp_region_options){.in_place = 1, .at = before.address + before.bytes});
-    while (off_node && blockers < BLOCKERS_MAX && create_blocker(blockers, before.bytes, &(struct mcomp_region_options){.on_node = 1, .node = node}))
+    uint32_t blockers =
+        create_blocker(0, 1, &(struct mcomp_region_options){.in_place = 1, .at = before.address + before.bytes});
+    while (off_node && blockers < BLOCKERS_MAX &&
+           create_blocker(blockers, before.bytes, &(struct mcomp_region_options){.on_node = 1, .node = node}))
         blockers++;
     enum mcomp_status status = mcomp_region_grow(grid, name, before.bytes + STEP_BYTES, TIMEOUT_MS, &error);
     const struct mcomp_region_info after = look_up(name);
-    REQUIRE(status == MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED || after.bytes > before.bytes); /* It may have grown by itself meanwhile. */
+    /* It may have grown by itself meanwhile. */
+    REQUIRE(status == MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED || after.bytes > before.bytes);
     while (blockers > 0) {
         char blocker[32];
         snprintf(blocker, sizeof blocker, "blocker-%" PRIu32, --blockers);
@@ -233,7 +241,8 @@ int main(int argc, char **argv)
     (void)scan(NULL);
     CALL(mcomp_jobs_count, jobs, &counts);
     CALL(mcomp_log_status, events, &state);
-    REQUIRE(counts.waiting + counts.delayed + counts.taken + counts.failed == 0 && consumed == produced && state.last == produced);
+    REQUIRE(counts.waiting + counts.delayed + counts.taken + counts.failed == 0 && consumed == produced &&
+            state.last == produced);
     puts("ok");
     mcomp_value_free(&value);
     mcomp_log_close(events);

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The rules of migration, one at a time, at the level of the protocol."""
+
 import json
 import os
 import signal
@@ -43,16 +44,21 @@ class MigrationTestCase(unittest.TestCase):
         return self.call(node, "status")["node_status"]
 
     def regions(self):
-        return {region["name"]: region for region in json.loads(self.grid.mcomp("region", "list", "--json").stdout)["regions"]}
+        return {
+            region["name"]: region
+            for region in json.loads(self.grid.mcomp("region", "list", "--json").stdout)["regions"]
+        }
 
     def open(self, name, **options):
         """Returns the Part of a structure. It may be migrating just now, because of earlier puts."""
+
         def try_open():
             region = self.regions()[name]
             part = {"address": region["address"], "length": region["length"]}
             response = self.call(part["address"] // self.size, "open_part", part=part, **options)
             self.assertIn(response["status"], ("OK", *LOOK_AGAIN), response)
             return response["status"] == "OK" and {**part, "id": response["open_part"]["id"]}
+
         return wait_until(try_open, what=f"{name} to open")
 
     def create(self, name, length=MIB, blocked=True):
@@ -117,7 +123,8 @@ class MigrationTestCase(unittest.TestCase):
         return self.call(address // self.size, "read", address=address, length=length)["read"]["data"]
 
     def prepare_in_doubt(self, operation, items):
-        """Prepares a transaction on node 0 that stays undecided, because node 1 is suspended. Returns the function that ends it."""
+        """Prepares a transaction on node 0 that stays undecided, because node 1 is suspended. Returns the function that
+        ends it."""
         session = txn.Session(self.connect(0))
         self.grid.servers[1].kill(signal.SIGSTOP)
         self.addCleanup(self.grid.servers[1].kill, signal.SIGCONT)
@@ -126,8 +133,8 @@ class MigrationTestCase(unittest.TestCase):
         return lambda: self.assertEqual(txn.said(session.decide(1, True)), "COMMITTED")
 
     def start_stalled_migration(self, part):
-        """Starts a migration that cannot end while a transaction has read one block. Returns the connection that waits for it, and the function that ends
-        the transaction."""
+        """Starts a migration that cannot end while a transaction has read one block. Returns the connection that waits
+        for it, and the function that ends the transaction."""
         decide = self.prepare_in_doubt("prepare_steps", {"steps": [{"part": part, "dict_check": {"key": b"absent"}}]})
         waiting = self.connect(0)
         waiting.send("open_part", part={**part, "id": 0}, min_bytes=2 * part["length"])
@@ -153,32 +160,48 @@ class Seal(MigrationTestCase):
         parts = {kind: {"address": i * MIB, "length": MIB} for i, kind in enumerate(("dict", "jobs", "log"))}
         for kind, part in parts.items():
             part["id"] = self.call(0, "open_part", part=part, **{kind: {}})["open_part"]["id"]
-        steps = [("dict", "dict_put", {"key": b"a", "value": LONG_VALUE}), ("dict", "dict_put", {"key": b"b", "value": VALUE}),
-                 ("dict", "dict_add", {"key": b"c", "integer": 1}), ("dict", "dict_put", {"key": b"d", "value": VALUE, "expire_ms": 10 ** 7}),
-                 ("dict", "dict_allow_strict", {"key": b"e", "count": 1, "limit": 5, "period_ms": 1000}), ("dict", "dict_remove", {"key": b"z"}),
-                 ("jobs", "job_put", {"value": VALUE}), ("jobs", "job_put", {"value": LONG_VALUE}), ("jobs", "job_take", {}),
-                 ("log", "log_append", {"value": VALUE})]
+        steps = [
+            ("dict", "dict_put", {"key": b"a", "value": LONG_VALUE}),
+            ("dict", "dict_put", {"key": b"b", "value": VALUE}),
+            ("dict", "dict_add", {"key": b"c", "integer": 1}),
+            ("dict", "dict_put", {"key": b"d", "value": VALUE, "expire_ms": 10**7}),
+            ("dict", "dict_allow_strict", {"key": b"e", "count": 1, "limit": 5, "period_ms": 1000}),
+            ("dict", "dict_remove", {"key": b"z"}),
+            ("jobs", "job_put", {"value": VALUE}),
+            ("jobs", "job_put", {"value": LONG_VALUE}),
+            ("jobs", "job_take", {}),
+            ("log", "log_append", {"value": VALUE}),
+        ]
         self.step(parts["dict"], "dict_put", key=b"z", value=LONG_VALUE)
         self.step(parts["jobs"], "job_put", value=LONG_VALUE)
         # No thread owns these seals, so the first writer removes them. A transaction that has read them delays that.
         for part in parts.values():
             self.call(0, "write", address=part["address"] + SEAL_AT, data=b"foreign!")
         before = self.read(0, 3 * MIB)
-        decide = self.prepare_in_doubt("prepare", {"reads": [txn.read(part["address"] + SEAL_AT) for part in parts.values()]})
+        decide = self.prepare_in_doubt(
+            "prepare", {"reads": [txn.read(part["address"] + SEAL_AT) for part in parts.values()]}
+        )
         writers, session = self.connect(0), txn.Session(self.connect(0))
         for kind, step, fields in steps:
             writers.send("execute_steps", items={"steps": [{"part": parts[kind], step: fields}]})
         add = {"part": parts["dict"], "dict_add": {"key": b"f", "integer": 1}}
         writers.send("execute_steps", items={"steps": [add, add]})
-        prepared = session.connection.call("prepare_steps", **session.prepare_fields(1, [(0, session.id(1)), (1, session.id(1))], steps=[add]))
+        prepared = session.connection.call(
+            "prepare_steps", **session.prepare_fields(1, [(0, session.id(1)), (1, session.id(1))], steps=[add])
+        )
         self.assertEqual(txn.said(prepared), "ABORTED BUSY")
         session.connection.send("execute_steps", id=session.id(2), items={"steps": [add]})  # the fast path
         wait_until(lambda: self.status()["jobs_waiting"] == len(steps) + 2, what="all writers to wait")
         idle(0.1)
         self.assertTrue(self.read(0, 3 * MIB) == before, "a step has passed the seal")
-        self.assertEqual(self.call(0, "dict_get", part=parts["dict"], key=b"z")["dict_get"]["entry"]["value"], LONG_VALUE)
+        self.assertEqual(
+            self.call(0, "dict_get", part=parts["dict"], key=b"z")["dict_get"]["entry"]["value"], LONG_VALUE
+        )
         decide()
-        self.assertEqual({txn.said(writers.receive()) for _ in range(len(steps) + 1)} | {txn.said(session.connection.receive())}, {"COMMITTED"})
+        self.assertEqual(
+            {txn.said(writers.receive()) for _ in range(len(steps) + 1)} | {txn.said(session.connection.receive())},
+            {"COMMITTED"},
+        )
 
     def test_the_cutover_waits_for_a_prepared_transaction_and_has_later_writes(self):
         self.start()
@@ -195,7 +218,8 @@ class Seal(MigrationTestCase):
         wait_until(lambda: "op=cutover region=dict/d" in self.grid.servers[0].log(), what="the log line")
 
     def test_a_stalled_cutover_blocks_no_writer_and_loses_no_write(self):
-        self.start(environment={"MCOMP_LOCAL": "no"})  # Otherwise the thread reads the directory from the memory of the suspended node.
+        # Otherwise the thread reads the directory from the memory of the suspended node.
+        self.start(environment={"MCOMP_LOCAL": "no"})
         part = self.put_keys("dict/d", self.create("dict/d"), range(50))
         waiting, decide = self.start_stalled_migration(part)
         self.grid.servers[2].kill(signal.SIGSTOP)
@@ -232,7 +256,10 @@ class Interruptions(MigrationTestCase):
         self.grid.mcomp("region", "drop", "filler-3")
         self.grid.kill(2)
         stored = []
-        wait_until(lambda: stored.extend(self.put_where_possible(part, range(50, 60))) or stored, what="a change that the thread must copy")
+        wait_until(
+            lambda: stored.extend(self.put_where_possible(part, range(50, 60))) or stored,
+            what="a change that the thread must copy",
+        )
         decide()
         wait_until(lambda: "has moved to 2 MiB on node 3" in self.grid.servers[0].log(), what="the cutover")
         self.assertGreater(self.status()["migration"]["failed"], 0)  # On a slow machine, timeouts add to it.
@@ -282,7 +309,8 @@ class Interruptions(MigrationTestCase):
         self.put_keys("dict/d", part, [count])
 
     def test_a_restore_in_the_middle_ends_the_migration(self):
-        self.start(nodes=4, size=4 * MIB, environment={"MCOMP_LOCAL": "no"})  # The thread must wait for the directory's server.
+        # The thread must wait for the directory's server.
+        self.start(nodes=4, size=4 * MIB, environment={"MCOMP_LOCAL": "no"})
         part = self.put_keys("dict/d", self.create("dict/d"), range(50))
         self.fill_node(0, 2 * MIB)
         self.fill_node(1, 0)
@@ -292,7 +320,8 @@ class Interruptions(MigrationTestCase):
         self.addCleanup(self.grid.servers[3].kill, signal.SIGCONT)
         decide()
         idle(0.5)  # The thread has copied all 60 keys to node 2, and waits for the directory.
-        image[:SEAL_AT + 8] = self.read(0, SEAL_AT + 8)  # The cutover finds the header that it expects, with the seal, in front of other data.
+        # The cutover finds the header that it expects, with the seal, in front of other data.
+        image[: SEAL_AT + 8] = self.read(0, SEAL_AT + 8)
         self.restore_node_0(bytes(image))
         self.grid.servers[1].kill(signal.SIGCONT)
         self.grid.servers[3].kill(signal.SIGCONT)
@@ -307,8 +336,12 @@ class Interruptions(MigrationTestCase):
         """Replaces the node's memory with the data, followed by zeros."""
         fields = {"address": 0, "zeros": self.size - len(data), "data": data}
         checksum = crc32c(struct.pack("<QQ", fields["address"], fields["zeros"]) + data)
-        for operation, more in (("restore_begin", {}), ("restore_data", {**fields, "crc32c": checksum}), ("restore_end", {"phase": 1}),
-                                ("restore_end", {"phase": 2})):
+        for operation, more in (
+            ("restore_begin", {}),
+            ("restore_data", {**fields, "crc32c": checksum}),
+            ("restore_end", {"phase": 1}),
+            ("restore_end", {"phase": 2}),
+        ):
             response = self.call(0, operation, restore_id=7, **more)
             self.assertEqual(response["status"], "OK", response)
 
@@ -332,8 +365,11 @@ class Following(MigrationTestCase):
             self.assertEqual(self.call(0, "dict_get", part=old, key=b"n")["status"], "NOT_FOUND")
             self.assertEqual(self.step(old, "dict_add", key=b"n", integer=1)["status"], "NOT_FOUND")
             self.assertEqual(session.connection.call("execute_steps", **add)["transaction"], first)
-        self.assertEqual(self.call(0, "open_part", part={**old, "id": 0}, dict={})["status"], "ABORTED")  # on the tombstone
-        self.assertEqual(self.step(new, "dict_add", key=b"n", integer=0)["transaction"]["steps"][0]["sum"], {"integer": 1})
+        # on the tombstone
+        self.assertEqual(self.call(0, "open_part", part={**old, "id": 0}, dict={})["status"], "ABORTED")
+        self.assertEqual(
+            self.step(new, "dict_add", key=b"n", integer=0)["transaction"]["steps"][0]["sum"], {"integer": 1}
+        )
 
     def test_waiting_readers_and_workers_are_woken(self):
         self.start()
@@ -358,7 +394,9 @@ class Following(MigrationTestCase):
             self.grid.mcomp("region", "grow", name, "40MiB")
             new = self.open(name)
             self.assertGreater(int.from_bytes(self.read(new["address"] + 36, 4), "little"), 8192)
-            self.assertEqual(sorted(keys + self.scan(name, new, cursor)[0]), sorted(b"%d" % number for number in range(200)))
+            self.assertEqual(
+                sorted(keys + self.scan(name, new, cursor)[0]), sorted(b"%d" % number for number in range(200))
+            )
             self.put_keys(name, new, range(200, 600), value=value)
             self.assert_keys(name, range(600))
             self.assertEqual(self.call(0, "dict_get", part=new, key=b"7")["dict_get"]["entry"]["value"], value)
@@ -370,9 +408,12 @@ class Following(MigrationTestCase):
             self.step(old, "job_put", value=VALUE)
         self.grid.mcomp("region", "grow", "jobs/q", "40MiB")
         new = self.open("jobs/q")
-        taken = [self.step(new, "job_take", lease_ms=10 ** 7)["transaction"]["steps"][0]["jobs"][0] for _ in range(200)]
+        taken = [self.step(new, "job_take", lease_ms=10**7)["transaction"]["steps"][0]["jobs"][0] for _ in range(200)]
         self.assertEqual([job["number"] for job in taken], list(range(1, 201)))
-        self.assertEqual({txn.said(self.step(new, "job_done", number=job["number"], token=job["token"])) for job in taken}, {"COMMITTED"})
+        self.assertEqual(
+            {txn.said(self.step(new, "job_done", number=job["number"], token=job["token"])) for job in taken},
+            {"COMMITTED"},
+        )
 
     def test_a_queue_grows_for_error_texts_and_keeps_its_keys(self):
         """The texts fill the queue, before and after a migration that doubles its slots."""
@@ -382,7 +423,9 @@ class Following(MigrationTestCase):
 
         def commit(kind, **fields):
             nonlocal part
-            while (response := self.step(part, kind, **fields))["status"] in LOOK_AGAIN or (kind == "job_put_unique" and txn.said(response) == "ABORTED"):
+            while (response := self.step(part, kind, **fields))["status"] in LOOK_AGAIN or (
+                kind == "job_put_unique" and txn.said(response) == "ABORTED"
+            ):
                 part = self.open("jobs/q")
             self.assertEqual(txn.said(response), "COMMITTED")
             return response["transaction"]["steps"][0]
@@ -393,11 +436,14 @@ class Following(MigrationTestCase):
             if number == 400:
                 self.grid.mcomp("region", "create", "obstacle", "64", "--at", str(6 * MIB))
                 self.grid.mcomp("region", "grow", "jobs/q", "40MiB")
-            job = commit("job_take", lease_ms=10 ** 7)["jobs"][0]
+            job = commit("job_take", lease_ms=10**7)["jobs"][0]
             commit("job_retry", number=job["number"], token=job["token"], error=error)
         self.assertGreater(int.from_bytes(self.read(part["address"] + 36, 4), "little"), 8192)
         jobs = [self.call(0, "job_get", part=part, key=b"%d" % number)["job_get"]["job"] for number in range(600)]
-        self.assertEqual([(job["value"]["integer"], len(job["error"])) for job in jobs], [(number, len(error)) for number in range(600)])
+        self.assertEqual(
+            [(job["value"]["integer"], len(job["error"])) for job in jobs],
+            [(number, len(error)) for number in range(600)],
+        )
 
 
 class Policy(MigrationTestCase):
@@ -411,7 +457,10 @@ class Policy(MigrationTestCase):
         self.assertIn(b"add a node", refused.stderr)
         self.assertIn("add a node", self.status(self.open("dict/d")["address"] // self.size)["migration"]["problem"])
         part = self.open("dict/d")
-        self.assertEqual({txn.said(self.step(part, "dict_remove", key=b"%d" % number)) for number in range(count // 2)}, {"COMMITTED"})
+        self.assertEqual(
+            {txn.said(self.step(part, "dict_remove", key=b"%d" % number)) for number in range(count // 2)},
+            {"COMMITTED"},
+        )
         self.put_keys("dict/d", part, range(count // 4))
 
     def test_nothing_migrates_if_it_is_off(self):
@@ -427,7 +476,10 @@ class Policy(MigrationTestCase):
         while txn.said(self.step(part, "job_put", value={"data": bytes(MIB)})) != "COMMITTED":
             before, part = part, self.open("jobs/q")
             self.assertNotEqual(part, before)
-        self.assertEqual(self.step(self.open("jobs/q"), "job_take")["transaction"]["steps"][0]["jobs"][0]["value"], {"data": bytes(MIB)})
+        self.assertEqual(
+            self.step(self.open("jobs/q"), "job_take")["transaction"]["steps"][0]["jobs"][0]["value"],
+            {"data": bytes(MIB)},
+        )
 
     def test_expiring_keys_do_not_make_a_dictionary_grow(self):
         self.start()
@@ -448,7 +500,8 @@ class Policy(MigrationTestCase):
                 break
         self.assertEqual(self.open("dict/d")["address"] // self.size, 2)
         self.fill_node(2, 2 * MIB)
-        refused = self.grid.mcomp("region", "grow", "dict/d", "5MiB", check=False)  # more than four times the default length
+        # more than four times the default length
+        refused = self.grid.mcomp("region", "grow", "dict/d", "5MiB", check=False)
         self.assertIn(b"has data outside regions", refused.stderr)
         self.assertEqual(self.open("dict/d")["id"], part["id"])
 
@@ -460,7 +513,8 @@ class Policy(MigrationTestCase):
                 for address in raw:
                     self.call(address // self.size, "write", address=address, data=b"!")
                 self.grid.mcomp("dict", "put", "d", "0", "first")
-                self.grid.mcomp("jobs", "put", "d", "first")  # right after the dictionary, which therefore cannot grow in place
+                # right after the dictionary, which therefore cannot grow in place
+                self.grid.mcomp("jobs", "put", "d", "first")
                 self.assertLess(self.regions()["dict/d"]["length"], 2 * MIB)
                 for _ in range(13):
                     self.grid.mcomp("jobs", "put", "d", "x" * 120000)
@@ -468,30 +522,47 @@ class Policy(MigrationTestCase):
                 self.assertEqual(self.regions()["dict/d"]["length"], 4 * self.size // 16)
                 self.assert_keys("dict/d", range(count))
                 self.assertEqual({self.read(address, 1) for address in raw}, {b"!"})
-                self.assertFalse([region for region in self.regions().values() for address in raw if 0 <= address - region["address"] < region["length"]])
+                self.assertFalse(
+                    [
+                        region
+                        for region in self.regions().values()
+                        for address in raw
+                        if 0 <= address - region["address"] < region["length"]
+                    ]
+                )
 
     def test_a_target_has_the_same_rights(self):
         self.start(nodes=2, tls=True)
         part = self.create("dict/d", blocked=False)  # before there are users, whose ranges a new region would avoid
-        users = {'user "ana"': 'read = "0..1536KiB, 8MiB..12MiB, 20MiB..24MiB"  write = "0..1536KiB, 10MiB..12MiB, 20MiB..24MiB"',
-                 'user "bo"': 'read = "11MiB..12MiB"'}
+        users = {
+            'user "ana"': 'read = "0..1536KiB, 8MiB..12MiB, 20MiB..24MiB"  write = "0..1536KiB, 10MiB..12MiB, 20MiB..24MiB"',
+            'user "bo"': 'read = "11MiB..12MiB"',
+        }
         self.grid.write_config(**users)
         for server in self.grid.servers.values():
             server.kill(signal.SIGHUP)
-        wait_until(lambda: all(RELOADED in server.log() for server in self.grid.servers.values()), what="the servers to reload mcomp.cfg")
+        wait_until(
+            lambda: all(RELOADED in server.log() for server in self.grid.servers.values()),
+            what="the servers to reload mcomp.cfg",
+        )
         number, refusals = self.fill("dict/d", part), 0
-        while refusals < 50:  # One refusal does not prove that the whole part is full, and only then does the doctor report it.
+        # One refusal does not prove that the whole part is full, and only then does the doctor report it.
+        while refusals < 50:
             number += 1
             refusals += self.put("dict/d", self.open("dict/d"), b"%d" % number) is None
         part = self.open("dict/d")
         self.assertEqual((part["address"], part["length"]), (20 * MIB, 4 * MIB))
         self.assertIn("same rights", self.status(1)["migration"]["problem"])
         findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
-        ((state, text),) = ((finding["state"], finding["text"]) for finding in findings if finding["check"] == "dictionaries")
+        ((state, text),) = (
+            (finding["state"], finding["text"]) for finding in findings if finding["check"] == "dictionaries"
+        )
         self.assertEqual(state, "bad", findings)
         self.assertRegex(text, "^dict/d is .* new keys are refused: .* give its users more addresses")
         self.grid.mcomp("region", "drop", "dict/d")
-        wait_until(lambda: not self.status(1)["migration"].get("problem"), what="the problem to go away with its dictionary")
+        wait_until(
+            lambda: not self.status(1)["migration"].get("problem"), what="the problem to go away with its dictionary"
+        )
 
     def test_the_parts_of_a_dictionary_stay_on_their_nodes(self):
         self.start(nodes=3, size=8 * MIB)
@@ -519,7 +590,9 @@ class Policy(MigrationTestCase):
         directory_end = 2 * self.size - 4 * KIB
         entries = [directory_end - slot * ENTRY_BYTES for slot in range(1, 9)]
         entry = next(address for address in entries if b"filler-1" in self.read(address, ENTRY_BYTES))
-        self.assertEqual(self.call(1, "write", address=entry + STATE_AT, data=struct.pack("<I", DROPPED))["status"], "OK")
+        self.assertEqual(
+            self.call(1, "write", address=entry + STATE_AT, data=struct.pack("<I", DROPPED))["status"], "OK"
+        )
         self.assertEqual(self.put_keys("dict/d", part, range(500))["address"] // self.size, 1)
         self.assert_keys("dict/d", range(500))
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A dictionary, a queue and a log migrate again and again under load, while servers are killed. migrating_user.c checks every call and count."""
+"""A dictionary, a queue and a log migrate again and again under load, while servers are killed. migrating_user.c checks
+every call and count."""
+
 import json
 import random
 import signal
@@ -22,8 +24,14 @@ class MigrationsUnderLoad(unittest.TestCase):
     def run_load(self, grid, rounds, disturb):
         """Calls disturb(rng) after each forced migration, a moment into the next one."""
         rng = random.Random(SEED)
-        user = self.enterContext(subprocess.Popen([program("migrating_user"), grid.config, str(SEED)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                                  text=True))
+        user = self.enterContext(
+            subprocess.Popen(
+                [program("migrating_user"), grid.config, str(SEED)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+        )
         self.addCleanup(user.kill)
         moved, changed_node = set(), False
         while rounds > 0 or len(moved) < 3 or not changed_node:
@@ -39,7 +47,10 @@ class MigrationsUnderLoad(unittest.TestCase):
         user.stdin.close()
         self.assertEqual(user.stdout.read().splitlines()[-1:], ["ok"])
         self.assertEqual(user.wait(PATIENCE_S), 0)
-        wait_until(lambda: "migration/" not in json.dumps(json.loads(grid.mcomp("region", "list", "--json").stdout)), what="the end of the last migration")
+        wait_until(
+            lambda: "migration/" not in json.dumps(json.loads(grid.mcomp("region", "list", "--json").stdout)),
+            what="the end of the last migration",
+        )
 
     def test_with_killed_servers(self):
         grid = self.enterContext(Grid(nodes=3, segment_size=SIZE))
@@ -48,6 +59,7 @@ class MigrationsUnderLoad(unittest.TestCase):
             node = rng.randrange(3)
             grid.kill(node, rng.choice([signal.SIGKILL] * 3 + [signal.SIGTERM]))
             grid.start(node)
+
         self.run_load(grid, case.scale(40, least=8), restart)
 
     def test_with_a_journal_and_power_cuts(self):
@@ -57,6 +69,7 @@ class MigrationsUnderLoad(unittest.TestCase):
             node = rng.randrange(3)
             grid.cut_power(node)
             grid.start(node)
+
         self.run_load(grid, case.scale(15, least=3), cut_power)
 
     def test_with_two_copies_and_takeovers(self):
@@ -69,6 +82,7 @@ class MigrationsUnderLoad(unittest.TestCase):
             grid.kill_process(node, side)
             wait_until(lambda: grid.status(node, 1 - side).get("copy_role") == PRIMARY, what="the takeover")
             grid.start_processes((node, side))
+
         self.run_load(grid, case.scale(10, least=2), take_over)
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A grid between a restore, a reset or a resize and its next snapshot."""
+
 from __future__ import annotations
 
 import os

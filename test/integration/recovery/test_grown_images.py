@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots, saved files and past states of a grid with added nodes. They restore into the same grid, into one that has grown since, and into one that has
-another number of initial nodes."""
+"""Snapshots, saved files and past states of a grid with added nodes. They restore into the same grid, into one that has
+grown since, and into one that has another number of initial nodes."""
+
 import json
 import os
 import shutil
@@ -23,7 +24,11 @@ KEYS = 900
 
 class ImageTestCase(unittest.TestCase):
     def open_grid(self, nodes, added=0, kind=Grid, **options):
-        grid = self.enterContext(kind(migration="full", nodes=nodes, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", **options))
+        grid = self.enterContext(
+            kind(
+                migration="full", nodes=nodes, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", **options
+            )
+        )
         for _ in range(added):
             grid.add_node()
         return grid
@@ -35,7 +40,8 @@ class ImageTestCase(unittest.TestCase):
         return os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])
 
     def populate(self, grid):
-        """Stores an array on the first node and one on the last, a queue on the last, and a dictionary of several parts."""
+        """Stores an array on the first node and one on the last, a queue on the last, and a dictionary of several
+        parts."""
         client, last = self.connect(grid), grid.nodes - 1
         client.create_region("near", dtype="<u8", shape=(4,), node=0).write(0, b"near")
         client.create_region("far", dtype="<u8", shape=(2, 2), node=last).write(0, b"far")
@@ -48,9 +54,14 @@ class ImageTestCase(unittest.TestCase):
 
     def assert_populated(self, grid):
         client = self.connect(grid)
-        self.assertEqual((client.region("near").read(0, 4), client.region("far").read(0, 3), client.region("far").info.shape), (b"near", b"far", (2, 2)))
+        self.assertEqual(
+            (client.region("near").read(0, 4), client.region("far").read(0, 3), client.region("far").info.shape),
+            (b"near", b"far", (2, 2)),
+        )
         self.assertIn(b"letter", grid.mcomp("jobs", "list", "mail").stdout)
-        self.assertTrue(client.dict("values").copy() == {f"key-{number}": growth.ballast(str(number)) for number in range(KEYS)})
+        self.assertTrue(
+            client.dict("values").copy() == {f"key-{number}": growth.ballast(str(number)) for number in range(KEYS)}
+        )
         self.assertEqual("mcomp/placeholder" in [region.name for region in client.regions()], grid.added > 0)
 
 
@@ -125,10 +136,15 @@ class SavedFiles(ImageTestCase):
         grid = self.open_grid(2, added=1)
         self.populate(grid)
         path = grid.path("grid.bin")
-        wait_until(lambda: b"meanwhile" not in grid.mcomp("save", 0, "all", path, check=False).stderr, what="a save without a migration")
+        wait_until(
+            lambda: b"meanwhile" not in grid.mcomp("save", 0, "all", path, check=False).stderr,
+            what="a save without a migration",
+        )
         with open(path, "rb") as file:
             image = file.read()
-        self.assertEqual((len(image), image[-4096:][:8], image[2 * K - 4096:2 * K]), (3 * K, b"mcompdir", bytes(4096)))
+        self.assertEqual(
+            (len(image), image[-4096:][:8], image[2 * K - 4096 : 2 * K]), (3 * K, b"mcompdir", bytes(4096))
+        )
         for nodes, added in ((2, 1), (3, 0), (4, 0)):
             with self.subTest(nodes=nodes):
                 other = self.open_grid(nodes, added)
@@ -142,9 +158,11 @@ class Journals(ImageTestCase):
 
     def wait_for_moment(self, grid, expected, *place):
         """Returns a time at which the journals show these bytes."""
+
         def probe():
             now_ns = time.time_ns()
             return self.read_at(grid, now_ns, *place) == expected and now_ns
+
         return wait_until(probe, what=f"a moment with {expected}")
 
     def test_added_node_has_zeros_before_it_joined(self):

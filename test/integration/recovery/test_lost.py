@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes lose their memory as in a reboot: the server is killed and its shared memory is deleted. No client ever reads zeros in place of lost data. The grid
-recovers automatically if all nodes lost their memory, or if the others have not changed since the newest snapshot."""
+"""Nodes lose their memory as in a reboot: the server is killed and its shared memory is deleted. No client ever reads
+zeros in place of lost data. The grid recovers automatically if all nodes lost their memory, or if the others have not
+changed since the newest snapshot."""
+
 from __future__ import annotations
 
 import glob
@@ -51,6 +53,7 @@ def refusal(grid: Grid, node: int) -> str:
 
 class FirstReleaseProxy(socketserver.ThreadingTCPServer):
     """A proxy that makes a node look like release 0.1, which does not support the `recover` request."""
+
     daemon_threads = True
     RECOVER, UNKNOWN = b"\x9a\x02", b"\x9a\x06"  # protobuf tags of fields 35 and 99
 
@@ -68,8 +71,8 @@ class FirstReleaseProxy(socketserver.ThreadingTCPServer):
                 data += more
                 while (parted := take_varint(data, 0))[0] is not None and len(data) >= sum(parted):
                     length, at = parted
-                    node.sendall(frame(data[at:at + length].replace(self.RECOVER, self.UNKNOWN)))
-                    data = data[at + length:]
+                    node.sendall(frame(data[at : at + length].replace(self.RECOVER, self.UNKNOWN)))
+                    data = data[at + length :]
             node.shutdown(socket.SHUT_WR)
             back.join()
 
@@ -115,7 +118,8 @@ class AllNodesLost(MemoryLossTestCase):
             self.assertEqual(read_image(grid), expected)
 
     def test_nodes_lost_one_after_another_recover_together(self) -> None:
-        """The first nodes wait for an operator, who might want to keep the others' newer data. Once that is lost too, there is nothing to decide."""
+        """The first nodes wait for an operator, who might want to keep the others' newer data. Once that is lost too,
+        there is nothing to decide."""
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
@@ -179,6 +183,7 @@ class AllNodesLost(MemoryLossTestCase):
             def is_recorded() -> bool:
                 with open(state_file, encoding="utf-8") as content:
                     return "snapshots 1" in content.read()
+
             wait_until(is_recorded)
             lose_memory(grid, 0, 1)
             os.rename(directory(grid), grid.path("aside"))
@@ -196,12 +201,14 @@ class AllNodesLost(MemoryLossTestCase):
             with Exchange(grid) as client:
                 self.assertTrue(begin_collection(grid, client))
                 lose_memory(grid, *range(NODES))
-            for victims in ((0,), (1,), (0, 1, 2), (2, 1)):  # the victims are the restoring node, other nodes, or all nodes
+            # the victims are the restoring node, other nodes, or all nodes
+            for victims in ((0,), (1,), (0, 1, 2), (2, 1)):
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or restore_state(grid, 0) == SERVES)
                 lose_memory(grid, *victims)
                 if SERVES in [restore_state(grid, node) for node in range(NODES) if node not in victims]:
-                    lose_memory(grid, *[node for node in range(NODES) if node not in victims])  # the other nodes are already restored by now
+                    # the other nodes are already restored by now
+                    lose_memory(grid, *[node for node in range(NODES) if node not in victims])
             grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
             self.assertEqual(read_image(grid), expected)
 
@@ -237,7 +244,8 @@ class AllNodesLost(MemoryLossTestCase):
             lose_memory(grid, 0)
             shutil.rmtree(directory(grid))
             grid.start()
-            grid.mcomp("recover", "--yes", "empty", check=False)  # fails if the node had not seen any snapshot, and started empty by itself
+            # fails if the node had not seen any snapshot, and started empty by itself
+            grid.mcomp("recover", "--yes", "empty", check=False)
             self.assertEqual(read_image(grid), bytes(K))
             grid.start_snapd()
             expected = self.fill(grid, b"later")
@@ -296,7 +304,11 @@ class AllNodesLost(MemoryLossTestCase):
     def test_sum_of_balances_is_preserved(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             for seed in range(case.scale(4)):
-                clients = subprocess.Popen([program("transfers"), grid.config, "4", "1000000", str(seed)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                clients = subprocess.Popen(
+                    [program("transfers"), grid.config, "4", "1000000", str(seed)],
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                )
                 try:
                     wait_until(lambda: any(read_image(grid)), what="a transfer")
                     for _ in range(2):
@@ -311,7 +323,11 @@ class AllNodesLost(MemoryLossTestCase):
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
                 grid.start_snapd()
                 content = read_image(grid)
-                words = [struct.unpack_from("<Q", content, node * K + line * LINE)[0] for node in range(NODES) for line in range(1, ACCOUNTS)]
+                words = [
+                    struct.unpack_from("<Q", content, node * K + line * LINE)[0]
+                    for node in range(NODES)
+                    for line in range(1, ACCOUNTS)
+                ]
                 self.assertTrue(any(words))
                 self.assertEqual(sum(words) % (1 << 64), 0)
 
@@ -327,22 +343,31 @@ class SomeNodesLost(MemoryLossTestCase):
 
     def texts(self, grid: Grid) -> list[bytes]:
         content = read_image(grid)
-        return [content[node * K + 100:node * K + 105] for node in range(grid.nodes)]
+        return [content[node * K + 100 : node * K + 105] for node in range(grid.nodes)]
 
     def test_loss_is_reported_everywhere_and_reads_are_refused(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             self.lose_node_1(grid)
             wait_until(lambda: "mcomp recover" in refusal(grid, 1))
-            self.assertRegex(refusal(grid, 1), r"lost its memory .* found at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC.* refuses requests")
+            self.assertRegex(
+                refusal(grid, 1), r"lost its memory .* found at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC.* refuses requests"
+            )
 
             def check_read_error(time_out: str) -> None:
                 read = grid.mcomp("read", K, 5, "--timeout", time_out, check=False)
                 self.assertEqual((read.returncode, read.stdout), (4, b""))
                 assert_answered(read.stderr)
                 self.assertIn(b"lost its memory", read.stderr)
+
             with_timeout_option(self, check_read_error)
             shown = grid.mcomp("status", check=False)
-            self.assertEqual([shown.returncode, *(grid.mcomp("status", "--node", node, check=False).returncode for node in range(3))], [1, 0, 1, 0])
+            self.assertEqual(
+                [
+                    shown.returncode,
+                    *(grid.mcomp("status", "--node", node, check=False).returncode for node in range(3)),
+                ],
+                [1, 0, 1, 0],
+            )
             self.assertRegex(shown.stdout.decode(), r"(?m)^ +1  lost ")
             self.assertIn(b"2 of 3 nodes up", shown.stdout)
             self.assertIn(b"node 1 lost its memory", shown.stderr)
@@ -372,11 +397,23 @@ class SomeNodesLost(MemoryLossTestCase):
 
     def test_each_choice(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
-            for choice, expected in (("snapshot", [b"later", b"saved", b"later"]), ("empty", [b"later", bytes(5), b"later"]), ("rewind", [b"saved"] * 3)):
+            for choice, expected in (
+                ("snapshot", [b"later", b"saved", b"later"]),
+                ("empty", [b"later", bytes(5), b"later"]),
+                ("rewind", [b"saved"] * 3),
+            ):
                 self.lose_node_1(grid)
                 explained = grid.mcomp("recover", check=False)
                 self.assertEqual(explained.returncode, 1)
-                for word in (b"node 1 lost its memory", b"nodes 0, 2 have their data", b"on node 0", b"2 pages, 8 KiB", b"rewind", b"snapshot", b"empty"):
+                for word in (
+                    b"node 1 lost its memory",
+                    b"nodes 0, 2 have their data",
+                    b"on node 0",
+                    b"2 pages, 8 KiB",
+                    b"rewind",
+                    b"snapshot",
+                    b"empty",
+                ):
                     self.assertIn(word, explained.stdout)
                 self.assertEqual(restore_state(grid, 1), LOST, "nothing was chosen")
                 grid.mcomp("recover", "--yes", choice)
@@ -392,7 +429,10 @@ class SomeNodesLost(MemoryLossTestCase):
             lose_memory(grid, 0, 1, 2)
             grid.start(0, 1)
             explained = grid.mcomp("recover", "--timeout", "5s", check=False).stdout.decode()
-            self.assertIn("  snapshot  nodes 0, 1 get the data of the snapshot\n  empty     nodes 0, 1 start with zeros\n", explained)
+            self.assertIn(
+                "  snapshot  nodes 0, 1 get the data of the snapshot\n  empty     nodes 0, 1 start with zeros\n",
+                explained,
+            )
 
     def test_recovery_during_an_upgrade(self) -> None:
         """The data that each choice would lose is also reported for nodes of release 0.1."""
@@ -421,7 +461,9 @@ class SomeNodesLost(MemoryLossTestCase):
                 grid.mcomp("recover", "--yes", "empty")  # the worst choice: the data now exists only in the snapshot
                 grid.start_snapd(1)
                 later = [self.snapshot(grid) for _ in range(4)]
-            wait_until(lambda: sorted(glob.glob(os.path.join(directory(grid), "*.mcsnap"))) == sorted(kept + later[-2:]))
+            wait_until(
+                lambda: sorted(glob.glob(os.path.join(directory(grid), "*.mcsnap"))) == sorted(kept + later[-2:])
+            )
             self.assertEqual(grid.mcomp("snapshot", "read", kept[0], K + 100, 5, "--raw").stdout, b"first")
 
     def test_wrong_use(self) -> None:
@@ -466,8 +508,10 @@ class OtherNodesUnchanged(MemoryLossTestCase):
                 self.assertEqual(read_image(grid), expected)
                 self.assertEqual(grid.mcomp("status").returncode, 0)
             self.assertIn("what was written here after it is gone", grid.servers[1].log())
-            self.assertRegex(grid.mcomp("doctor", check=False).stdout.decode(),
-                             r"(?m)^hint +memory +node (1 lost its own, and got its part of a snapshot at |0 lost its own, .*likewise for nodes? 1)")
+            self.assertRegex(
+                grid.mcomp("doctor", check=False).stdout.decode(),
+                r"(?m)^hint +memory +node (1 lost its own, and got its part of a snapshot at |0 lost its own, .*likewise for nodes? 1)",
+            )
             self.assertNotIn(b"no node is waiting for a recovery", grid.mcomp("doctor", check=False).stdout)
             grid.mcomp("write", 0, "--text", "later")
             lose_memory(grid, 1)
@@ -522,7 +566,8 @@ class OtherNodesUnchanged(MemoryLossTestCase):
             self.assertEqual(grid.mcomp("read", 100, 5).stdout, b"saved")
 
     def test_loss_from_an_older_snapshot_is_not_understated(self) -> None:
-        """The newest snapshot is truncated after a node was restored from it. That node has no count of its changes since the older snapshot."""
+        """The newest snapshot is truncated after a node was restored from it. That node has no count of its changes
+        since the older snapshot."""
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
             self.fill(grid, b"older")
             self.snapshot(grid)
@@ -579,7 +624,8 @@ class OtherNodesUnchanged(MemoryLossTestCase):
             grid.mcomp("write", 0, stdin=os.urandom(48 << 20))
             expected = read_image(grid)
             self.snapshot(grid)
-            for victims in ((), (1,), (2,)) * case.scale(2):  # the restoring node is killed alone, with a node that awaits its data, or with an intact node
+            # the restoring node is killed alone, with a node that awaits its data, or with an intact node
+            for victims in ((), (1,), (2,)) * case.scale(2):
                 lose_memory(grid, 1)
                 grid.start(1)
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or restore_state(grid, 1) == SERVES)
@@ -616,7 +662,7 @@ class StateDirectory(MemoryLossTestCase):
             self.set_state_directory(grid, grid.path("state"))
             full = f"-o size=4k tmpfs {grid.path('state')} && head -c 4096 /dev/zero >{grid.path('state')}/filler"
             for text, mount in ((b"served", full), (b"stays", f"-o ro tmpfs {grid.path('state')}")):
-                launcher = ["unshare", "--mount", "sh", "-c", f"mount -t tmpfs {mount} && exec \"$@\"", "sh"]
+                launcher = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs {mount} && exec "$@"', "sh"]
                 if subprocess.run([*launcher, "true"], capture_output=True, check=False).returncode:
                     self.skipTest("needs the right to mount")
                 grid.servers[0] = grid.launch(0, launcher=launcher)
@@ -672,7 +718,8 @@ class StateDirectory(MemoryLossTestCase):
 
 
 class NewMachine(MemoryLossTestCase):
-    """A replaced machine has neither memory nor a state directory. Snapshots on the other machines show that its node had data."""
+    """A replaced machine has neither memory nor a state directory. Snapshots on the other machines show that its node
+    had data."""
 
     def test_new_machine_does_not_serve_zeros_while_others_have_data(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
@@ -725,7 +772,7 @@ class NewMachine(MemoryLossTestCase):
             grid.mcomp("write", K, "--text", "later")
             grid.start(0)
             wait_until(lambda: b"node 1 began with zeros at" in grid.mcomp("doctor", check=False).stdout)
-            self.assertEqual(read_image(grid)[K:K + 5], b"later")
+            self.assertEqual(read_image(grid)[K : K + 5], b"later")
             grid.mcomp("snapshot", "restore", "--yes", file)
             self.assertNotIn(b"began with zeros", grid.mcomp("doctor", check=False).stdout)
 

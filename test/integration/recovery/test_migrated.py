@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Some nodes are recovered from a snapshot after dictionaries have grown, migrated or split. Only what was written to these nodes since the snapshot is lost.
-test/unit/restore checks the same rules in many more histories."""
+"""Some nodes are recovered from a snapshot after dictionaries have grown, migrated or split. Only what was written to
+these nodes since the snapshot is lost. test/unit/restore checks the same rules in many more histories."""
+
 import itertools
 import os
 import random
@@ -24,7 +25,9 @@ F = 3
 DIRECTORY_NODE = F - 1
 ENTRY_BYTES, ENTRY_COPY_AT = 256, 1024
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
-WAITS_FOR_A_TIMEOUT = unittest.skipIf(case.scale(10) < 10, "waits for a node's timeout of 20 s, so it runs only at full scale")
+WAITS_FOR_A_TIMEOUT = unittest.skipIf(
+    case.scale(10) < 10, "waits for a node's timeout of 20 s, so it runs only at full scale"
+)
 
 
 class RecoveryTestCase(unittest.TestCase):
@@ -68,7 +71,10 @@ class RecoveryTestCase(unittest.TestCase):
         for obstacle in taken:
             self.client.drop_region(obstacle)
         self.assertEqual(self.part(name).address // K, node)
-        wait_until(lambda: not any(info.name.startswith("migration/") for info in self.client.regions()), what="the drop of the old region")
+        wait_until(
+            lambda: not any(info.name.startswith("migration/") for info in self.client.regions()),
+            what="the drop of the old region",
+        )
 
 
 class OneStructure(RecoveryTestCase):
@@ -156,12 +162,18 @@ class OneStructure(RecoveryTestCase):
         self.assertEqual(self.client.dict("people")["ana"], 1)
 
     def check_cutover_in_doubt(self, lost, survivor, locked):
-        """A survivor has voted on a transaction with the lost node, and keeps a line locked that the recovery has to read."""
+        """A survivor has voted on a transaction with the lost node, and keeps a line locked that the recovery has to
+        read."""
         lose_memory(self.grid, lost)
         with Connection(self.grid.port(survivor)) as connection:
             session = txn.Session(connection)
-            participants = sorted([(survivor, session.id(1)), (lost, {"session": 0, "lane": 0, "generation": 1, "sequence": 1})], key=lambda one: one[0])
-            self.assertEqual(txn.said(session.prepare(1, participants, writes=[txn.write(locked, b"mcompold")])), "PREPARED")
+            participants = sorted(
+                [(survivor, session.id(1)), (lost, {"session": 0, "lane": 0, "generation": 1, "sequence": 1})],
+                key=lambda one: one[0],
+            )
+            self.assertEqual(
+                txn.said(session.prepare(1, participants, writes=[txn.write(locked, b"mcompold")])), "PREPARED"
+            )
         self.grid.start(lost)
         self.grid.start_snapd(lost)
         self.assertEqual(self.recover(), "")
@@ -196,7 +208,9 @@ class OneStructure(RecoveryTestCase):
         entry = bytearray(self.client.read(F * K - 4096 - (payroll.place + 1) * ENTRY_BYTES, ENTRY_BYTES))
         struct.pack_into("<Q", entry, 16, K)
         forgery = self.client.read(payroll.address, 64).ljust(ENTRY_COPY_AT, b"\0") + entry
-        with Connection(self.grid.port(1), tls=True, environment=self.grid.authorities[self.grid.name].user("mallory").environment()) as connection:
+        with Connection(
+            self.grid.port(1), tls=True, environment=self.grid.authorities[self.grid.name].user("mallory").environment()
+        ) as connection:
             self.assertEqual(connection.call("write", address=K, data=bytes(forgery))["status"], "OK")
         self.lose(DIRECTORY_NODE)
         self.assertRegex(self.recover(), "warning: .* claims to be dict/payroll, which is ignored")
@@ -212,11 +226,15 @@ class SplitDictionary(RecoveryTestCase):
         self.open_grid()
 
     def subsets(self, count):
-        """Returns sets of nodes to lose: all but the whole grid, or a sample that has sets with and without the directory's node."""
+        """Returns sets of nodes to lose: all but the whole grid, or a sample that has sets with and without the
+        directory's node."""
         nodes = range(self.grid.nodes)
         subsets = [subset for size in nodes[1:] for subset in itertools.combinations(nodes, size)]
         self.rng.shuffle(subsets)
-        groups = [[subset for subset in subsets if (DIRECTORY_NODE in subset) == with_directory] for with_directory in (True, False)]
+        groups = [
+            [subset for subset in subsets if (DIRECTORY_NODE in subset) == with_directory]
+            for with_directory in (True, False)
+        ]
         return [subset for pair in zip(*groups) for subset in pair][:count]
 
     def placement(self):
@@ -250,11 +268,19 @@ class SplitDictionary(RecoveryTestCase):
         self.assertEqual(len(found), len(dict(found)))
         found = dict(found)
         expected = {key: ("old", "new") for key in self.COUNTERS}
-        expected.update({key: (growth.ballast(key) if number < old_keys else None, growth.ballast(key))
-                         for number in range(all_keys) for key in [f"ballast-{number}"]})
+        expected.update(
+            {
+                key: (growth.ballast(key) if number < old_keys else None, growth.ballast(key))
+                for number in range(all_keys)
+                for key in [f"ballast-{number}"]
+            }
+        )
         self.assertLessEqual(set(found), set(expected))
         for key, (old, new) in expected.items():
-            self.assertTrue(found.get(key) in {True: [new], False: [old], None: [old, new]}[survives(key)], f"{key} is {str(found.get(key))[:20]}")
+            self.assertTrue(
+                found.get(key) in {True: [new], False: [old], None: [old, new]}[survives(key)],
+                f"{key} is {str(found.get(key))[:20]}",
+            )
         for key in self.COUNTERS:
             self.assertEqual(values[key], found[key])
 
@@ -267,13 +293,21 @@ class SplitDictionary(RecoveryTestCase):
                 self.grid.add_node()
                 subsets = self.subsets(14)
             self.fill(values, range(old_keys, all_keys))
-            wait_until(lambda: any(part.address // K == F for part in splitting.parts_of(self.grid, "values")), what="a part on the added node")
+            wait_until(
+                lambda: any(part.address // K == F for part in splitting.parts_of(self.grid, "values")),
+                what="a part on the added node",
+            )
             lost = subsets[number]
             node_of = self.lose_at_a_known_placement(lost)
             print(f"lost={lost} placement={'known' if node_of else 'unknown'}", flush=True)
             with self.subTest(lost=lost):
                 self.assertEqual(self.recover(), "")
-                self.check_contents(values, old_keys, all_keys, lambda key, node_of=node_of, lost=lost: node_of and node_of(key) not in lost)
+                self.check_contents(
+                    values,
+                    old_keys,
+                    all_keys,
+                    lambda key, node_of=node_of, lost=lost: node_of and node_of(key) not in lost,
+                )
                 self.fill(values, range(all_keys - 100, all_keys + 100))
             self.client.drop_region("dict/values")
 

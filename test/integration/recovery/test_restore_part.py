@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Restoring one part of a grid: what it costs, and what happens if running programs have created the dropped part again."""
+"""Restoring one part of a grid: what it costs, and what happens if running programs have created the dropped part
+again."""
+
 from __future__ import annotations
 
 import importlib.util
@@ -30,14 +32,15 @@ MIB = 1 << 20
 
 @contextmanager
 def repeating(step: Callable[[int], object]) -> Iterator[list[int]]:
-    """Calls step(0), step(1) and so on in a thread. Yields the growing list of the arguments whose call has returned."""
+    """Calls step(0), step(1) and so on in a thread. Yields the growing list of the arguments whose call has
+    returned."""
     done: list[int] = []
     failures: list[Exception] = []
     stop = threading.Event()
 
     def loop() -> None:
         try:
-            while not stop.wait(.002):
+            while not stop.wait(0.002):
                 step(len(done))
                 done.append(len(done))
         except mcomp.Error as error:
@@ -60,7 +63,15 @@ class Cost(unittest.TestCase):
     LIMIT = 3 * MIB  # maximum size of a file that the command or a snapshot process writes
 
     def run_with_file_size_limit(self, grid: Grid, *arguments: object) -> subprocess.CompletedProcess[bytes]:
-        command = ["prlimit", f"--fsize={self.LIMIT}", program("mcomp"), "-c", grid.config, "snapshot", *map(str, arguments)]
+        command = [
+            "prlimit",
+            f"--fsize={self.LIMIT}",
+            program("mcomp"),
+            "-c",
+            grid.config,
+            "snapshot",
+            *map(str, arguments),
+        ]
         return subprocess.run(command, capture_output=True, check=False)
 
     def test_only_the_part_is_copied(self) -> None:
@@ -70,7 +81,13 @@ class Cost(unittest.TestCase):
                 grid.mcomp("region", "create", f"bulk{node}", len(bulk), "--node", node)
                 grid.mcomp("write", f"bulk{node}", stdin=bulk)
             grid.mcomp("dict", "create", "users", "2MiB", "--nodes", "all")
-            grid.mcomp("dict", "load", "users", "-", stdin="".join(f'{{"key": "{i}", "value": {i}}}\n' for i in range(20)).encode())
+            grid.mcomp(
+                "dict",
+                "load",
+                "users",
+                "-",
+                stdin="".join(f'{{"key": "{i}", "value": {i}}}\n' for i in range(20)).encode(),
+            )
             self.assertEqual(take(grid)["status"], "OK")
             for snapd in grid.snapds.values():
                 resource.prlimit(snapd.pid, resource.RLIMIT_FSIZE, (self.LIMIT, self.LIMIT))
@@ -78,23 +95,34 @@ class Cost(unittest.TestCase):
             def time_with_entries() -> str:
                 timestamp = f"@{time.time_ns()}"
                 done = self.run_with_file_size_limit(grid, "read", timestamp, "dict/users", "--raw")
-                return timestamp if done.returncode == 0 and done.stdout == grid.mcomp("read", "dict/users", "--raw").stdout else ""
+                return (
+                    timestamp
+                    if done.returncode == 0 and done.stdout == grid.mcomp("read", "dict/users", "--raw").stdout
+                    else ""
+                )
 
             for source in ("newest", wait_until(time_with_entries)):
                 for location, offset in (("bulk1+262140", CHUNK - 4), (100, 100)):
                     done = self.run_with_file_size_limit(grid, "read", source, location, 8, "--raw")
-                    self.assertEqual(done.stdout, bulk[offset:offset + 8], done.stderr)
+                    self.assertEqual(done.stdout, bulk[offset : offset + 8], done.stderr)
                 grid.mcomp("region", "drop", "dict/users")
                 done = self.run_with_file_size_limit(grid, "restore", "--yes", source, "dict/users")
                 self.assertIn(b"20 entries, of which 20 were stored", done.stdout, done.stderr)
-                self.assertIn(b"did you mean bulk0", self.run_with_file_size_limit(grid, "read", source, "bulk", 8).stderr)
-                self.assertIn(b"do not fit", self.run_with_file_size_limit(grid, "read", source, "bulk0", 13 * MIB).stderr)
+                self.assertIn(
+                    b"did you mean bulk0", self.run_with_file_size_limit(grid, "read", source, "bulk", 8).stderr
+                )
+                self.assertIn(
+                    b"do not fit", self.run_with_file_size_limit(grid, "read", source, "bulk0", 13 * MIB).stderr
+                )
 
     def test_malformed_ranges_are_refused(self) -> None:
         with Grid(snapd=True) as grid, Exchange(grid) as exchange:
             name = take(grid)["take_snapshot"]["file"]
             for start, end in (([0], []), ([5], [5]), ([8, 0], [9, 1]), (list(range(0, 66, 2)), list(range(1, 66, 2)))):
-                self.assertEqual(exchange.call("pull_file", name=name, range_start=start, range_end=end)["status"], "INVALID_ARGUMENT")
+                self.assertEqual(
+                    exchange.call("pull_file", name=name, range_start=start, range_end=end)["status"],
+                    "INVALID_ARGUMENT",
+                )
 
 
 @unittest.skipUnless(HAS_CLIENT, "the protobuf library for Python is not installed")
@@ -198,7 +226,9 @@ class RecreatedRegion(unittest.TestCase):
         for key in ("both", "new"):
             mails.put("new", key=key)
         self.assertEqual(self.restore("jobs/mails")["merged"], 2)
-        self.assertEqual([mails.put_unique(key, "again") for key in ("old", "both", "new")], [(1, False), (2, False), (4, False)])
+        self.assertEqual(
+            [mails.put_unique(key, "again") for key in ("old", "both", "new")], [(1, False), (2, False), (4, False)]
+        )
         self.assertEqual(mails.counts().waiting, 4)
 
     def test_text_that_an_old_client_stored_is_moved_unchanged(self) -> None:
@@ -217,8 +247,12 @@ class RecreatedRegion(unittest.TestCase):
         self.snapshot_and_drop("log/events")
         with repeating(events.append) as appended:
             self.restore("log/events")
-        values = [json.loads(line)["value"] for line in self.grid.mcomp("--json", "log", "read", "events").stdout.splitlines()]
-        self.assertEqual((values[:1] + list(map(int, values[1:5])), sorted(map(int, values[1:]))), (["old", 0, 1, 2, 3], appended))
+        values = [
+            json.loads(line)["value"] for line in self.grid.mcomp("--json", "log", "read", "events").stdout.splitlines()
+        ]
+        self.assertEqual(
+            (values[:1] + list(map(int, values[1:5])), sorted(map(int, values[1:]))), (["old", 0, 1, 2, 3], appended)
+        )
         self.assertEqual(self.regions(), {"log/events"})
 
 

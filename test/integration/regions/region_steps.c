@@ -3,7 +3,8 @@
  *
  *      region_steps CONFIG STEPS create|grow|drop NAME BYTES
  *
- *  Commits STEPS transactions, and exits with code 9 instead of committing the next one. Exits with 0 if the operation needed no more than that. */
+ *  Commits STEPS transactions, and exits with code 9 instead of committing the next one. Exits with 0 if the operation
+ *  needed no more than that. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,10 +17,13 @@
 
 static unsigned long steps_left;
 
-enum mcomp_status __real_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result, struct mcomp_error *error);
-enum mcomp_status __wrap_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result, struct mcomp_error *error);
+enum mcomp_status __real_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result,
+                                          struct mcomp_error *error);
+enum mcomp_status __wrap_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result,
+                                          struct mcomp_error *error);
 
-enum mcomp_status __wrap_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result, struct mcomp_error *error)
+enum mcomp_status __wrap_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result,
+                                          struct mcomp_error *error)
 {
     if (steps_left-- == 0)
         _exit(DIED);

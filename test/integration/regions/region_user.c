@@ -25,7 +25,8 @@
 #define FOUND_BYTES 24 /* fits a number, or a text of 5 characters */
 
 /** Runs a command with the argument `text`, and stores its output in `found`. */
-typedef enum mcomp_status (*command)(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error);
+typedef enum mcomp_status (*command)(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                     struct mcomp_error *error);
 
 static enum mcomp_status queued_status;
 static uint64_t base_offset;
@@ -36,8 +37,10 @@ static void on_completion(void *arg, const struct mcomp_completion *completion)
     queued_status = completion->status;
 }
 
-/** A queued write fails with ABORTED whenever the region may have been dropped. This function then checks the directory and retries. */
-static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+/** A queued write fails with ABORTED whenever the region may have been dropped. This function then checks the directory
+ *  and retries. */
+static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                      struct mcomp_error *error)
 {
     (void)found;
     struct mcomp_queue *queue;
@@ -47,7 +50,8 @@ static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *r
     for (queued_status = MCOMP_ABORTED; queued_status == MCOMP_ABORTED && status == MCOMP_OK;) {
         status = mcomp_region_check(region, TIMEOUT_MS, error);
         if (status == MCOMP_OK)
-            status = mcomp_queue_region_write(queue, region, base_offset, text, strlen(text), TIMEOUT_MS, on_completion, NULL, error);
+            status = mcomp_queue_region_write(queue, region, base_offset, text, strlen(text), TIMEOUT_MS, on_completion,
+                                              NULL, error);
         while (mcomp_queue_pending(queue))
             mcomp_queue_run(queue, -1);
     }
@@ -55,7 +59,8 @@ static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *r
     return status == MCOMP_OK ? queued_status : status;
 }
 
-static enum mcomp_status write_fenced(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status write_fenced(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                      struct mcomp_error *error)
 {
     (void)found;
     struct mcomp_txn *txn;
@@ -72,21 +77,24 @@ static enum mcomp_status write_fenced(struct mcomp *grid, struct mcomp_region *r
     return status;
 }
 
-static enum mcomp_status write_plain(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status write_plain(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                     struct mcomp_error *error)
 {
     (void)grid;
     (void)found;
     return mcomp_region_write(region, base_offset, text, strlen(text), TIMEOUT_MS, error);
 }
 
-static enum mcomp_status read_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status read_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                   struct mcomp_error *error)
 {
     (void)grid;
     (void)text;
     return mcomp_region_read(region, base_offset, found, 5, TIMEOUT_MS, error);
 }
 
-static enum mcomp_status write_in_txn(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status write_in_txn(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                      struct mcomp_error *error)
 {
     struct mcomp_txn *txn;
     (void)grid;
@@ -101,33 +109,38 @@ static enum mcomp_status write_in_txn(struct mcomp *grid, struct mcomp_region *r
     return status;
 }
 
-static enum mcomp_status increment_counter(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status increment_counter(struct mcomp *grid, struct mcomp_region *region, const char *text,
+                                           char *found, struct mcomp_error *error)
 {
     uint64_t before = 0, other = 0;
     (void)grid;
     (void)text;
     enum mcomp_status status = mcomp_region_fetch_add(region, base_offset + COUNT_AT, 1, &before, TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = mcomp_region_compare_and_swap(region, base_offset + COUNT_AT, before + 1, before + 2, &other, TIMEOUT_MS, error);
+        status = mcomp_region_compare_and_swap(region, base_offset + COUNT_AT, before + 1, before + 2, &other,
+                                               TIMEOUT_MS, error);
     snprintf(found, FOUND_BYTES, "%" PRIu64, other == before + 1 ? before : UINT64_MAX);
     return status;
 }
 
-static enum mcomp_status wait_for_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status wait_for_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                       struct mcomp_error *error)
 {
     (void)grid;
     (void)found;
     return mcomp_region_wait(region, base_offset, text, strlen(text), TIMEOUT_MS, error);
 }
 
-static enum mcomp_status wait_briefly(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status wait_briefly(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                      struct mcomp_error *error)
 {
     (void)grid;
     (void)found;
     return mcomp_region_wait(region, base_offset, text, strlen(text), 100, error);
 }
 
-static enum mcomp_status set_offset(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status set_offset(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found,
+                                    struct mcomp_error *error)
 {
     (void)grid;
     (void)region;
@@ -140,10 +153,12 @@ static enum mcomp_status set_offset(struct mcomp *grid, struct mcomp_region *reg
 static const struct {
     const char *name;
     command run;
-} commands[] = {{"write", write_plain}, {"queue", write_queued}, {"read", read_text}, {"fence", write_fenced}, {"change", write_in_txn},
-                {"count", increment_counter}, {"expect", wait_for_text}, {"poll", wait_briefly}, {"at", set_offset}};
+} commands[] = {{"write", write_plain},    {"queue", write_queued},  {"read", read_text},
+                {"fence", write_fenced},   {"change", write_in_txn}, {"count", increment_counter},
+                {"expect", wait_for_text}, {"poll", wait_briefly},   {"at", set_offset}};
 
-static enum mcomp_status run(struct mcomp *grid, struct mcomp_region *region, char *line, char *found, struct mcomp_error *error)
+static enum mcomp_status run(struct mcomp *grid, struct mcomp_region *region, char *line, char *found,
+                             struct mcomp_error *error)
 {
     const char *name = strsep(&line, " ");
     for (size_t i = 0; i < sizeof commands / sizeof *commands; i++)
@@ -159,7 +174,8 @@ int main(int argc, char **argv)
     struct mcomp_region *region;
     struct mcomp_error error = {0};
     char line[4096];
-    if (argc != 3 || mcomp_open(&grid, argv[1], NULL, &error) != MCOMP_OK || mcomp_region_open(grid, argv[2], &region, TIMEOUT_MS, &error) != MCOMP_OK) {
+    if (argc != 3 || mcomp_open(&grid, argv[1], NULL, &error) != MCOMP_OK ||
+        mcomp_region_open(grid, argv[2], &region, TIMEOUT_MS, &error) != MCOMP_OK) {
         fprintf(stderr, "%s\n", error.text);
         return 1;
     }

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A C client keeps a region open, and a watch runs, through restarts, memory loss, restores, failovers and configuration changes. Both keep working while the
-region exists. Once it is dropped, calls report that and change nothing. See "Epochs" in docs/internals/regions.md."""
+"""A C client keeps a region open, and a watch runs, through restarts, memory loss, restores, failovers and
+configuration changes. Both keep working while the region exists. Once it is dropped, calls report that and change
+nothing. See "Epochs" in docs/internals/regions.md."""
+
 from __future__ import annotations
 
 import json
@@ -34,7 +36,9 @@ class OpenRegions(unittest.TestCase):
         self.grid = grid
         self.user = self.start(program("region_user"), grid.config, name, stdin=subprocess.PIPE)
         self.assertEqual(self.user.stdout.readline(), "OK\n")
-        self.watch = self.start(program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "--json", "watch", name, "8")
+        self.watch = self.start(
+            program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "--json", "watch", name, "8"
+        )
         self.assertIn("begin", self.watch.stdout.readline())
         self.writes = 0
 
@@ -68,7 +72,8 @@ class OpenRegions(unittest.TestCase):
             self.assertRegex(self.call(command), "^NOT_FOUND .*was dropped, or an older snapshot was restored")
         self.assertRegex(self.call("fence wrong"), "^ABORTED")
         found = self.grid.mcomp("read", 0, LENGTH, "--raw").stdout
-        self.assertEqual((found[:64] + found[72:]).rstrip(b"\0"), expected)  # skips the counter, which may be left over from the region
+        # skips the counter, which may be left over from the region
+        self.assertEqual((found[:64] + found[72:]).rstrip(b"\0"), expected)
 
     def test_with_one_copy(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
@@ -106,7 +111,8 @@ class OpenRegions(unittest.TestCase):
             grid.start(1)
             wait_until(lambda: b"node 1 lost its memory" in grid.mcomp("recover", check=False).stdout)
             grid.mcomp("recover", "--yes", "snapshot")
-            self.assert_dropped(5 * bytes([ord("A") + self.writes % 26]))  # node 0 keeps its bytes, which the restored directory assigns to "prices"
+            # node 0 keeps its bytes, which the restored directory assigns to "prices"
+            self.assert_dropped(5 * bytes([ord("A") + self.writes % 26]))
 
     def test_offsets(self) -> None:
         with Grid(nodes=2, segment_size=K) as grid:
@@ -123,7 +129,9 @@ class OpenRegions(unittest.TestCase):
             self.assertEqual(self.call("change price"), "OK")
             self.assertRegex(self.call("expect price"), "^INVALID_ARGUMENT .*on one node")
             self.call(f"at {K + 1}")
-            self.assertEqual((self.call("write price"), self.call("expect price"), self.call("count")), ("OK", "OK", "OK 0"))
+            self.assertEqual(
+                (self.call("write price"), self.call("expect price"), self.call("count")), ("OK", "OK", "OK 0")
+            )
             self.assertRegex(self.call("poll other"), "^DEADLINE_EXCEEDED")
             self.assertEqual(grid.mcomp("read", f"prices+{K + 1}", 5, "--raw").stdout, b"price")
             self.user.stdin.write("expect other\n")

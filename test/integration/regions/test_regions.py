@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Named regions: the directory stays consistent when clients crash, existing data is never overwritten, and errors suggest a remedy."""
+"""Named regions: the directory stays consistent when clients crash, existing data is never overwritten, and errors
+suggest a remedy."""
+
 from __future__ import annotations
 
 import json
@@ -51,7 +53,9 @@ class Basics(RegionTestCase):
         self.assertIn("<f8 100x3", self.region("list"))
         self.region("grow", "prices", 4800)
         jobs, prices = self.regions()["jobs"], self.regions()["prices"]
-        self.assertEqual((jobs["length"], jobs["address"] % 4096, prices["length"], prices["shape"]), (10 * KIB, 0, 4800, [200, 3]))
+        self.assertEqual(
+            (jobs["length"], jobs["address"] % 4096, prices["length"], prices["shape"]), (10 * KIB, 0, 4800, [200, 3])
+        )
         self.grid.mcomp("write", jobs["address"], "--text", "x" * 100)
         self.region("drop", "jobs")
         self.assertEqual(set(self.regions()), {"prices"})
@@ -68,7 +72,9 @@ class Basics(RegionTestCase):
         self.assertEqual((self.read(100, 4), self.read(K + 5000, 9)), (b"mine", b"mine, too"))
         at_end = self.regions()["large"]
         self.grid.mcomp("write", at_end["address"] + at_end["length"] + 1000, "--text", "behind")
-        self.assertIn(f"cannot have more than {at_end['length'] + 1000} bytes", self.expect_error("grow", "large", 910 * KIB))
+        self.assertIn(
+            f"cannot have more than {at_end['length'] + 1000} bytes", self.expect_error("grow", "large", 910 * KIB)
+        )
 
     def test_allocation_skips_many_small_unnamed_blocks_with_few_reads(self) -> None:
         self.open()
@@ -94,7 +100,11 @@ class Basics(RegionTestCase):
         self.open()
         self.region("create", "old", 800 * KIB, "--node", 0)
         location = self.regions()["old"]["address"] + 400 * KIB  # a page that was never written
-        with wire.Connection(self.grid.port(0)) as one, wire.Connection(self.grid.port(1)) as two, ThreadPoolExecutor(1) as pool:
+        with (
+            wire.Connection(self.grid.port(0)) as one,
+            wire.Connection(self.grid.port(1)) as two,
+            ThreadPoolExecutor(1) as pool,
+        ):
             sessions = {0: txn.Session(one), 1: txn.Session(two)}
             items = {node: {"writes": [txn.write(location + node * K, b"late")]} for node in sessions}
             self.assertEqual(txn.prepare_on_all(sessions, items), ["PREPARED"] * 2)
@@ -144,9 +154,13 @@ class NamesAsAddresses(RegionTestCase):
         self.region("create", "jobs", 100, "--node", 1)
         mcomp = self.grid.mcomp
         mcomp("write", "jobs", "--text", "hello world")
-        self.assertEqual((mcomp("read", "jobs+6", 5).stdout, mcomp("read", "jobs").stdout), (b"world", b"hello world" + bytes(89)))
+        self.assertEqual(
+            (mcomp("read", "jobs+6", 5).stdout, mcomp("read", "jobs").stdout), (b"world", b"hello world" + bytes(89))
+        )
         self.assertEqual((mcomp("add", "jobs+16", 5).stdout, mcomp("cas", "jobs+16", 5, 7).stdout), (b"0\n", b"5\n"))
-        self.assertEqual(mcomp("txn", "compare jobs+16 07, write jobs+1 61, read jobs 2").stdout, b"read 0x100000 68 65\n")
+        self.assertEqual(
+            mcomp("txn", "compare jobs+16 07, write jobs+1 61, read jobs 2").stdout, b"read 0x100000 68 65\n"
+        )
         self.assertIn(b"0x00100060", mcomp("dump", "jobs+90").stdout)
         self.assertEqual(json.loads(mcomp("--json", "map", "jobs").stdout)["address"], K)
         mcomp("watch", "jobs", "--until", b"hallo".hex())
@@ -159,14 +173,24 @@ class NamesAsAddresses(RegionTestCase):
 
     def test_the_map_has_borders_and_names(self) -> None:
         self.open(nodes=1)
-        for name, length in (("jobs", 64 * KIB), ("a", 64), ("b", 64), ("row", 180 * KIB), ("late", 4 * KIB), ("long/name", 8 * KIB)):
+        for name, length in (
+            ("jobs", 64 * KIB),
+            ("a", 64),
+            ("b", 64),
+            ("row", 180 * KIB),
+            ("late", 4 * KIB),
+            ("long/name", 8 * KIB),
+        ):
             self.region("create", name, length)
         self.region("create", "far", 64 * KIB, "--at", 512 * KIB)
         rows = [line[14:] for line in self.grid.mcomp("map").stdout.decode().splitlines()]
         # there is no space for these labels to the right of their regions
         first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"
         self.assertEqual((rows[3], rows[5], rows[7]), (first, " |", "|far            |"))
-        self.assertEqual([one["name"] for one in json.loads(self.grid.mcomp("--json", "map", 60 * KIB, 8 * KIB).stdout)["regions"]], ["jobs", "a", "b"])
+        self.assertEqual(
+            [one["name"] for one in json.loads(self.grid.mcomp("--json", "map", 60 * KIB, 8 * KIB).stdout)["regions"]],
+            ["jobs", "a", "b"],
+        )
         plain, named = self.grid.path("plain.png"), self.grid.path("named.png")
         self.grid.mcomp("map", "--png", named)
         for name in self.regions():
@@ -178,8 +202,17 @@ class NamesAsAddresses(RegionTestCase):
     def test_access_past_the_end_of_a_region_is_refused(self) -> None:
         self.open()
         self.region("create", "jobs", 100)
-        for arguments in (("read", "jobs", 101), ("read", "jobs+101", "all"), ("add", "jobs+93", 1), ("cas", "jobs+93", 1, 1), ("txn", "write jobs+99 0000"),
-                          ("watch", "jobs+1", 100), ("save", "jobs", 101, "-"), ("map", "jobs", 101), ("dump", "jobs+1", 100)):
+        for arguments in (
+            ("read", "jobs", 101),
+            ("read", "jobs+101", "all"),
+            ("add", "jobs+93", 1),
+            ("cas", "jobs+93", 1, 1),
+            ("txn", "write jobs+99 0000"),
+            ("watch", "jobs+1", 100),
+            ("save", "jobs", 101, "-"),
+            ("map", "jobs", 101),
+            ("dump", "jobs+1", 100),
+        ):
             done = self.grid.mcomp(*arguments, check=False)
             self.assertEqual((done.returncode, done.stdout), (1, b""), arguments)
             self.assertIn(b"do not fit in region jobs, which has 100 bytes", done.stderr)
@@ -223,16 +256,23 @@ class Errors(RegionTestCase):
     def test_concurrent_creators_get_disjoint_regions(self) -> None:
         self.open()
         with ThreadPoolExecutor(8) as pool:
-            done = list(pool.map(lambda i: self.grid.mcomp("region", "create", f"r{i // 2}", 5000, check=False), range(16)))
+            done = list(
+                pool.map(lambda i: self.grid.mcomp("region", "create", f"r{i // 2}", 5000, check=False), range(16))
+            )
         self.assertEqual(sorted(one.returncode for one in done), [0] * 8 + [1] * 8)
         self.assertEqual(set(self.regions()), {f"r{i}" for i in range(8)})
 
     def run_until_crash(self, count: int, action: str, name: str, length: int = 0) -> int:
         """Runs the operation in a client that crashes after `count` transactions. Returns its exit code."""
-        return subprocess.run([program("region_steps"), self.grid.config, str(count), action, name, str(length)], timeout=PATIENCE_S, check=False).returncode
+        return subprocess.run(
+            [program("region_steps"), self.grid.config, str(count), action, name, str(length)],
+            timeout=PATIENCE_S,
+            check=False,
+        ).returncode
 
     def test_crashed_clients_leave_a_consistent_directory(self) -> None:
-        """Crashes each operation before each of its transactions. The next client completes it, and nothing is lost or leaked."""
+        """Crashes each operation before each of its transactions. The next client completes it, and nothing is lost or
+        leaked."""
         self.open()
         deaths = 0
         for action, length in (("create", 1700 * KIB), ("grow", 1800 * KIB), ("drop", 0)):
@@ -262,8 +302,14 @@ class Rights(RegionTestCase):
         self.grid.restart()
         self.region("create", "jobs", 64)
         ana = self.grid.authorities[self.grid.name].user("ana").environment()
-        done = subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, "region", "show", "jobs"], env={**os.environ, **ana},
-                              capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
+        done = subprocess.run(
+            [program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, "region", "show", "jobs"],
+            env={**os.environ, **ana},
+            capture_output=True,
+            text=True,
+            timeout=2 * PATIENCE_S,
+            check=False,
+        )
         self.assertEqual(done.returncode, 1)
         self.assertIn("you may not read the region directory, which has the names", done.stderr)
 
@@ -293,8 +339,11 @@ class Resizing(RegionTestCase):
         os.rename(os.path.join(self.grid.path("snapshots"), os.path.basename(file)), file)
         for node in range(self.grid.nodes):
             self.grid.kill_snapd(node)
-        for nodes, size, way in ((3, K, ["load", self.grid.path("grid.bin"), 0]), (3, 4 * K, ["snapshot", "restore", "--yes", file]),
-                                 (4, 3 * K + 4096, ["--restore"])):
+        for nodes, size, way in (
+            (3, K, ["load", self.grid.path("grid.bin"), 0]),
+            (3, 4 * K, ["snapshot", "restore", "--yes", file]),
+            (4, 3 * K + 4096, ["--restore"]),
+        ):
             self.resize(nodes, size)
             self.grid.arguments = [f"--restore={file}"] if way == ["--restore"] else []
             self.grid.start()

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A council member without memory or clients, for test_council.py: `council_steps CONFIG NODE home|second whole|lost LISTEN_AT`.
+/** A council member without memory or clients, for test_council.py: `council_steps CONFIG NODE home|second whole|lost
+ *  LISTEN_AT`.
  *
- *  Prints "row ENTRY REIGN home|second backup|alone" for each row that it receives, and "none" when it no longer has one. Each input line is a proposal for the
- *  last row: "backup", "switch", "out" or "nothing". The line "why" prints "why TEXT", the reason that there is no row. */
+ *  Prints "row ENTRY REIGN home|second backup|alone" for each row that it receives, and "none" when it no longer has
+ *  one. Each input line is a proposal for the last row: "backup", "switch", "out" or "nothing". The line "why" prints
+ *  "why TEXT", the reason that there is no row. */
 #include <ev.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -40,7 +42,8 @@ static ev_async changed;
 
 /* ---- connections ---- */
 
-/** Waits for the first frame. This must not run on the event loop, which would keep watching the descriptor after another thread takes it over. */
+/** Waits for the first frame. This must not run on the event loop, which would keep watching the descriptor after
+ *  another thread takes it over. */
 static void *pending_main(void *arg)
 {
     struct pending *pending = arg;
@@ -115,8 +118,8 @@ static void changed_cb(struct ev_loop *loop, ev_async *watcher, int events)
     struct council_row now;
     bool has_row_now = council_member_row(member, &now, text);
     if (has_row_now)
-        printf("row %" PRIu64 " %016" PRIx64 " %s %s\n", now.entry, now.primary_epoch, now.side == COUNCIL_HOME ? "home" : "second",
-               now.has_backup ? "backup" : "alone");
+        printf("row %" PRIu64 " %016" PRIx64 " %s %s\n", now.entry, now.primary_epoch,
+               now.side == COUNCIL_HOME ? "home" : "second", now.has_backup ? "backup" : "alone");
     else if (has_row)
         printf("none\n");
     has_row = has_row_now;
@@ -146,14 +149,20 @@ static void input_cb(struct ev_loop *loop, ev_io *watcher, int events)
 
 /* ---- main ---- */
 
-static enum mcomp_status run(const struct config *config, uint32_t node, bool second, bool whole, const char *listen_at, struct err *err)
+static enum mcomp_status run(const struct config *config, uint32_t node, bool second, bool whole, const char *listen_at,
+                             struct err *err)
 {
     struct ev_loop *loop = ev_default_loop(0);
     struct listener listener;
     ev_io input;
-    const struct listener_calls calls = {.serve = serve, .refuse = refuse, .urgent = true, .arg = loop}; /* the same callbacks as in a server */
-    const struct council_member_options options = {.config = config, .node = node, .side = second ? COUNCIL_SECOND : COUNCIL_HOME,
-                                                   .copy = {.exists = whole}, .changed = wake, .arg = loop};
+    /* the same callbacks as in a server */
+    const struct listener_calls calls = {.serve = serve, .refuse = refuse, .urgent = true, .arg = loop};
+    const struct council_member_options options = {.config = config,
+                                                   .node = node,
+                                                   .side = second ? COUNCIL_SECOND : COUNCIL_HOME,
+                                                   .copy = {.exists = whole},
+                                                   .changed = wake,
+                                                   .arg = loop};
     struct config_endpoint at;
     ev_async_init(&changed, changed_cb);
     ev_async_start(loop, &changed);

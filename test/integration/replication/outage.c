@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Clients that send requests continuously, for failover tests. Each reads back what it wrote, to detect the loss of an acknowledged change.
+/** Clients that send requests continuously, for failover tests. Each reads back what it wrote, to detect the loss of an
+ *  acknowledged change.
  *
  *      outage CONFIG
  *
- *  For each line on standard input, prints a report on the time since the previous one. It has "KIND=CALLS/LONGEST" for each kind of client, with the longest
- *  call in milliseconds (including one in flight), and "unknown=WRITES", the number of writes with an unknown outcome. Exits at the end of the input, or with
- *  code 1 and a message when a client finds an error. */
+ *  For each line on standard input, prints a report on the time since the previous one. It has "KIND=CALLS/LONGEST" for
+ *  each kind of client, with the longest call in milliseconds (including one in flight), and "unknown=WRITES", the
+ *  number of writes with an unknown outcome. Exits at the end of the input, or with code 1 and a message when a client
+ *  finds an error. */
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -24,7 +26,8 @@
 
 struct client {
     const char *kind;
-    /** Sends one or more requests to the node. `before` is the number of earlier steps for this node. Returns false on an error. */
+    /** Sends one or more requests to the node. `before` is the number of earlier steps for this node. Returns false on
+     *  an error. */
     bool (*step)(struct client *client, uint32_t node, uint64_t before);
     uint64_t at; /* offset of this client's bytes within each node */
     pthread_t thread;
@@ -55,12 +58,14 @@ static bool fail(struct client *client, const char *what)
 static bool write_and_read(struct client *client, uint32_t node, uint64_t before)
 {
     uint64_t value = before + 1, read_back = 0;
-    while (mcomp_write(grid, client_address(client, node), &value, sizeof value, TIMEOUT_MS, &client->error) != MCOMP_OK) {
+    while (mcomp_write(grid, client_address(client, node), &value, sizeof value, TIMEOUT_MS, &client->error) !=
+           MCOMP_OK) {
         if (client->error.status != MCOMP_UNAVAILABLE || client->error.spans[0].outcome != MCOMP_MAYBE)
             return fail(client, "write");
         atomic_fetch_add(&unknown, 1);
     }
-    if (mcomp_read(grid, client_address(client, node), &read_back, sizeof read_back, TIMEOUT_MS, &client->error) != MCOMP_OK)
+    if (mcomp_read(grid, client_address(client, node), &read_back, sizeof read_back, TIMEOUT_MS, &client->error) !=
+        MCOMP_OK)
         return fail(client, "read");
     return read_back == value || fail(client, "an acknowledged write is not there");
 }
@@ -91,7 +96,8 @@ static bool change_with_lock(struct client *client, uint32_t node, uint64_t befo
 {
     struct mcomp_lock **lock = &client->lock[node];
     uint64_t found;
-    if (!*lock && mcomp_lock_take(grid, client_address(client, node), NULL, lock, TIMEOUT_MS, &client->error) != MCOMP_OK)
+    if (!*lock &&
+        mcomp_lock_take(grid, client_address(client, node), NULL, lock, TIMEOUT_MS, &client->error) != MCOMP_OK)
         return fail(client, "lock");
     mcomp_txn_reset(client->txn);
     if (mcomp_lock_fence(*lock, client->txn, &client->error) != MCOMP_OK ||
@@ -114,7 +120,8 @@ static bool read_many(struct client *client, uint32_t node, uint64_t before)
     (void)before;
     client->error.status = MCOMP_OK;
     for (uint32_t i = 0; i < IN_FLIGHT; i++)
-        if (mcomp_queue_read(client->queue, client_address(client, node), bytes[i], LINE, TIMEOUT_MS, read_done, client, &client->error) != MCOMP_OK)
+        if (mcomp_queue_read(client->queue, client_address(client, node), bytes[i], LINE, TIMEOUT_MS, read_done, client,
+                             &client->error) != MCOMP_OK)
             return fail(client, "read on a queue");
     while (mcomp_queue_pending(client->queue) > 0)
         (void)mcomp_queue_run(client->queue, -1);
@@ -122,11 +129,8 @@ static bool read_many(struct client *client, uint32_t node, uint64_t before)
 }
 
 static struct client clients[] = {
-    {.kind = "write", .step = write_and_read},
-    {.kind = "add", .step = add},
-    {.kind = "txn", .step = transact},
-    {.kind = "lock", .step = change_with_lock},
-    {.kind = "queue", .step = read_many},
+    {.kind = "write", .step = write_and_read},  {.kind = "add", .step = add},         {.kind = "txn", .step = transact},
+    {.kind = "lock", .step = change_with_lock}, {.kind = "queue", .step = read_many},
 };
 #define CLIENTS (sizeof clients / sizeof *clients)
 
@@ -160,7 +164,8 @@ static void print_report(void)
     for (struct client *client = clients; client < clients + CLIENTS; client++) {
         uint64_t began = atomic_load(&client->began_ns);
         record_latency(client, clock_mono_ns() - began);
-        printf("%s=%" PRIu64 "/%" PRIu64 " ", client->kind, atomic_exchange(&client->calls, 0), atomic_exchange(&client->longest_ns, 0) / 1000000u);
+        printf("%s=%" PRIu64 "/%" PRIu64 " ", client->kind, atomic_exchange(&client->calls, 0),
+               atomic_exchange(&client->longest_ns, 0) / 1000000u);
     }
     printf("unknown=%" PRIu64 "\n", atomic_exchange(&unknown, 0));
     fflush(stdout);
@@ -177,7 +182,8 @@ int main(int argc, char **argv)
     for (uint32_t i = 0; i < CLIENTS; i++) {
         struct client *client = &clients[i];
         client->at = LINE + 4 * LINE * i; /* avoids node boundaries, which other clients may use */
-        if (mcomp_queue_open(grid, &client->queue, &error) != MCOMP_OK || mcomp_txn_begin(grid, &client->txn, &error) != MCOMP_OK ||
+        if (mcomp_queue_open(grid, &client->queue, &error) != MCOMP_OK ||
+            mcomp_txn_begin(grid, &client->txn, &error) != MCOMP_OK ||
             pthread_create(&client->thread, NULL, run, client) != 0)
             return 2;
     }

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with two copies lose one or both. One lost copy is resynced silently. Losing both is handled as in test_lost.py: the grid recovers automatically if all
-nodes lost their memory or the others are unchanged, and otherwise an operator decides."""
+"""Nodes with two copies lose one or both. One lost copy is resynced silently. Losing both is handled as in
+test_lost.py: the grid recovers automatically if all nodes lost their memory or the others are unchanged, and otherwise
+an operator decides."""
+
 import glob
 import itertools
 import json
@@ -105,8 +107,14 @@ class LostCopies(unittest.TestCase):
             grid.mcomp("write", 0, "--text", "later")
             lose_memory(grid, (1, HOME), (1, SECOND))
             grid.start_processes((1, SECOND), (1, HOME))
-            refused = wait_until(lambda: [done for done in [grid.mcomp("read", K, 8, "--timeout", "1s", check=False)] if b"mcomp recover" in done.stderr],
-                                 what="the node to say that a person decides")[0]
+            refused = wait_until(
+                lambda: [
+                    done
+                    for done in [grid.mcomp("read", K, 8, "--timeout", "1s", check=False)]
+                    if b"mcomp recover" in done.stderr
+                ],
+                what="the node to say that a person decides",
+            )[0]
             self.assertEqual(refused.returncode, 4)
             self.assertEqual(grid.mcomp("read", 100, 5).stdout, b"saved")
             self.assertIn(LOST, [grid.status(1, side).get("restore_state") for side in (HOME, SECOND)])

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""With two copies and a journal, @TIME shows moments from before and after a takeover, and never a write that was not acknowledged."""
+"""With two copies and a journal, @TIME shows moments from before and after a takeover, and never a write that was not
+acknowledged."""
+
 import re
 import signal
 import time
@@ -32,16 +34,20 @@ def write_and_wait_for_mark(grid: DurableGrid, text: str) -> int:
         idle(1.2)
         now_ns = time.time_ns()
         return now_ns if read_at(grid, now_ns, MIB - 5, 10)[0] == 2 * text.encode() else 0
+
     return wait_until(find_time, what=f"a mark after '{text}'")
 
 
 def write_as_home_process(grid: DurableGrid, text: str) -> int:
-    """Like write_and_wait_for_mark(), but repeats until node 0 has had its home process as primary all the while, and has a backup."""
+    """Like write_and_wait_for_mark(), but repeats until node 0 has had its home process as primary all the while, and
+    has a backup."""
+
     def attempt() -> int:
         wait_until(lambda: grid.primary(0) == HOME)
         epochs = grid.processes[0, HOME].log().count("op=serve")
         time_ns = write_and_wait_for_mark(grid, text)
         return time_ns if grid.primary(0) == HOME and grid.processes[0, HOME].log().count("op=serve") == epochs else 0
+
     return wait_until(attempt, what="a mark in the journal of the home process")
 
 
@@ -53,7 +59,10 @@ class SkewedGrid(DurableGrid):
         self.clock = clock
 
     def daemon_environment(self, node: int, side: int) -> dict[str, str]:
-        return {**super().daemon_environment(node, side), **(self.clock.environment if self.machine_of(node, side) == 1 else {})}
+        return {
+            **super().daemon_environment(node, side),
+            **(self.clock.environment if self.machine_of(node, side) == 1 else {}),
+        }
 
 
 class Past(unittest.TestCase):
@@ -62,7 +71,11 @@ class Past(unittest.TestCase):
             moments = {"first": write_as_home_process(grid, "first")}
             grid.kill_process(0, HOME)
             moments["other"] = write_and_wait_for_mark(grid, "other")
-            self.assertEqual(read_at(grid, moments["first"], MIB - 5, 10)[0], b"firstfirst", "the home process's journal was not asked")
+            self.assertEqual(
+                read_at(grid, moments["first"], MIB - 5, 10)[0],
+                b"firstfirst",
+                "the home process's journal was not asked",
+            )
             grid.cut_power(0, 1, 2)
             grid.start_machines(0, 1, 2)
             wait_until(lambda: grid.primary(0) == HOME)
@@ -77,8 +90,10 @@ class Past(unittest.TestCase):
             self.assertTrue(re.search(rb"closer moment cannot be read.*\n.*this is the data of", warnings), warnings)
 
     def test_time_that_two_leaders_have_shown_is_refused(self) -> None:
-        """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from before the takeover."""
+        """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from
+        before the takeover."""
         with WallClock(preload=[program("weak_disk")]) as clock, SkewedGrid(clock) as grid:
+
             def leads_with_a_backup() -> bool:
                 moments[:] = [write_and_wait_for_mark(grid, "first")]
                 write_and_wait_for_mark(grid, "other")
@@ -93,21 +108,35 @@ class Past(unittest.TestCase):
             grid.kill_process(0, HOME)
             wait_until(lambda: grid.mcomp("write", MIB - 5, "--text", "later", check=False).returncode == 0)
             grid.start_snapshot_processes((0, SECOND))
-            wait_until(lambda: read_at(grid, time.time_ns() - 3600 * 10 ** 9, MIB - 5)[0] == b"later", what="a mark of the new leader")
-            clock.set((moments[0] - time.time_ns()) / 1e9 - 3)  # so that it shows that moment again, however long the takeover took
+            wait_until(
+                lambda: read_at(grid, time.time_ns() - 3600 * 10**9, MIB - 5)[0] == b"later",
+                what="a mark of the new leader",
+            )
+            # so that it shows that moment again, however long the takeover took
+            clock.set((moments[0] - time.time_ns()) / 1e9 - 3)
             idle(3)
             self.assertIn(read_at(grid, moments[0], MIB - 5)[0], (b"", b"first"))
-            wait_until(lambda: re.search(b"showed this time (twice|before and after)", read_at(grid, moments[0], MIB - 5)[1]), what="the refusal")
+            wait_until(
+                lambda: re.search(b"showed this time (twice|before and after)", read_at(grid, moments[0], MIB - 5)[1]),
+                what="the refusal",
+            )
 
     def test_unconfirmed_write_gets_no_mark(self) -> None:
         """The backup of node 0 is suspended, and the council cannot remove it, because two of its disks hang."""
         with DurableGrid(snapd=True) as grid:
             write_and_wait_for_mark(grid, "first")
             wait_until(lambda: grid.primary(0) == HOME)
-            with grid.disk_fault(1, "spared", "shared", "stuck"), grid.disk_fault(2, "spared", "shared", "stuck"), Connection(grid.port(0)) as writer:
+            with (
+                grid.disk_fault(1, "spared", "shared", "stuck"),
+                grid.disk_fault(2, "spared", "shared", "stuck"),
+                Connection(grid.port(0)) as writer,
+            ):
                 grid.kill_process(0, SECOND, signal.SIGSTOP)
                 writer.send("write", address=MIB - 5, data=b"wrong")
-                wait_until(lambda: b"wrong" in segment_data(grid.memory(0, HOME)), what="the write to reach the primary's memory")
+                wait_until(
+                    lambda: b"wrong" in segment_data(grid.memory(0, HOME)),
+                    what="the write to reach the primary's memory",
+                )
                 grid.mcomp("write", MIB, "--text", "later")
                 wait_until(lambda: read_at(grid, time.time_ns(), MIB)[0] == b"later", what="a mark after that write")
                 self.assertEqual(read_at(grid, time.time_ns(), MIB - 5)[0], b"first")

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Restoring a snapshot into a grid with two copies. Both copies get the data, even if a failover happens meanwhile."""
+
 import os
 import subprocess
 import unittest
@@ -43,18 +44,37 @@ class Restore(unittest.TestCase):
             while not began_again:  # repeat if the kill came after the node was fully restored
                 grid.mcomp("write", 0, stdin=os.urandom(K))
                 side = grid.primary(1)
-                with subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "snapshot", "restore", "--yes", "newest"],
-                                      stdout=subprocess.PIPE, stderr=subprocess.PIPE) as restore:
-                    wait_until(lambda: restore.poll() is not None or grid.status(1, side).get("restore_state") == PART,  # pylint: disable=cell-var-from-loop
-                               what="the restore")
+                with subprocess.Popen(
+                    [
+                        program("mcomp"),
+                        "-c",
+                        grid.config,
+                        "--timeout",
+                        PATIENCE,
+                        "snapshot",
+                        "restore",
+                        "--yes",
+                        "newest",
+                    ],
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                ) as restore:
+                    wait_until(
+                        lambda: restore.poll() is not None or grid.status(1, side).get("restore_state") == PART,  # pylint: disable=cell-var-from-loop
+                        what="the restore",
+                    )
                     before = grid.processes[1, SECOND if side == HOME else HOME].log().count("mod=restore op=begin")
                     grid.kill_process(1, side)
                     error = restore.communicate()[1].decode()
                 self.assertEqual(restore.returncode, 0, error)
-                began_again = grid.processes[1, SECOND if side == HOME else HOME].log().count("mod=restore op=begin") > before
+                began_again = (
+                    grid.processes[1, SECOND if side == HOME else HOME].log().count("mod=restore op=begin") > before
+                )
                 grid.start_processes((1, side))
                 for node in range(grid.nodes):
-                    self.assertTrue(grid.mcomp("read", node * BIG, BIG, "--raw").stdout == saved, f"node {node} has other bytes")
+                    self.assertTrue(
+                        grid.mcomp("read", node * BIG, BIG, "--raw").stdout == saved, f"node {node} has other bytes"
+                    )
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots of a grid with two copies are consistent, whichever process serves each node. See docs/internals/replication.md."""
+"""Snapshots of a grid with two copies are consistent, whichever process serves each node. See
+docs/internals/replication.md."""
+
 import json
 import os
 import random
@@ -43,7 +45,9 @@ class Snapshots(unittest.TestCase):
                 grid.start_processes((node, HOME))
                 names.append(os.path.basename(path))
             grid.wait_for_two_copies()
-            self.assertEqual([file["file"] for file in json.loads(grid.mcomp("snapshot", "list", "--json").stdout)], names[::-1])
+            self.assertEqual(
+                [file["file"] for file in json.loads(grid.mcomp("snapshot", "list", "--json").stdout)], names[::-1]
+            )
             self.assertEqual(json.loads(grid.mcomp("snapshot", "status", "--json").stdout)["leader"], 0)
             grid.mcomp("snapshot", "fetch", names[0], grid.path("fetched.mcsnap"))
             self.assertEqual(grid.mcomp("snapshot", "read", grid.path("fetched.mcsnap"), 0, 5).stdout, b"first")
@@ -63,9 +67,12 @@ class Snapshots(unittest.TestCase):
         """Runs the transfers of test/faults/bank/bank.h, and checks that each snapshot shows a single instant."""
         rng = random.Random(SEED)
         taken = killed = 0
-        with ReplicatedGrid(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid, Clients(grid, "accounts", SEED, CLIENTS) as load:
+        with (
+            ReplicatedGrid(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid,
+            Clients(grid, "accounts", SEED, CLIENTS) as load,
+        ):
             for _ in range(TURNS):
-                node, snapshots_too = rng.randrange(grid.nodes), rng.random() < .5
+                node, snapshots_too = rng.randrange(grid.nodes), rng.random() < 0.5
                 before = load.operations()
                 wait_until(lambda: load.operations() >= before + 4 * CLIENTS, what="some operations")  # pylint: disable=cell-var-from-loop
                 side = grid.primary(node)

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The council's choice of each node's primary, tested with members that have no memory or clients. See docs/internals/replication.md."""
+"""The council's choice of each node's primary, tested with members that have no memory or clients. See
+docs/internals/replication.md."""
+
 import collections.abc
 import contextlib
 import os
@@ -25,10 +27,24 @@ from lib.wire import SCHEMA, Closed, Connection, request
 
 SCHEMA["Request"][41] = ("ask", "Ask")  # proto/copies.proto
 SCHEMA["Response"][41] = ("ask", "AskResult")
-SCHEMA["Ask"] = {1: ("sender", "Sender"), 2: ("seen", "uint"), 3: ("wish", "uint"), 4: ("start", "fixed64"), 5: ("has_copy", "bool"), 6: ("word", "fixed64")}
+SCHEMA["Ask"] = {
+    1: ("sender", "Sender"),
+    2: ("seen", "uint"),
+    3: ("wish", "uint"),
+    4: ("start", "fixed64"),
+    5: ("has_copy", "bool"),
+    6: ("word", "fixed64"),
+}
 SCHEMA["AskResult"] = {1: ("row", "Row"), 2: ("leader", "uint"), 3: ("waits", "string"), 4: ("word", "fixed64")}
-SCHEMA["Row"] = {1: ("entry", "uint"), 2: ("reign", "fixed64"), 3: ("second", "bool"), 4: ("has_backup", "bool"), 5: ("had_backup", "bool"),
-                 6: ("home_start", "fixed64"), 7: ("second_start", "fixed64")}
+SCHEMA["Row"] = {
+    1: ("entry", "uint"),
+    2: ("reign", "fixed64"),
+    3: ("second", "bool"),
+    4: ("has_backup", "bool"),
+    5: ("had_backup", "bool"),
+    6: ("home_start", "fixed64"),
+    7: ("second_start", "fixed64"),
+}
 
 HOME, SECOND = "home", "second"
 
@@ -48,8 +64,14 @@ class Member:
     """A council_steps process, and the rows that it has reported for its node."""
 
     def __init__(self, config: str, node: int, side: str, memory: str, listen: int) -> None:
-        self.process = subprocess.Popen([program("council_steps"), config, str(node), side, memory, f"127.0.0.1:{listen}"], text=True, bufsize=1,
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        self.process = subprocess.Popen(
+            [program("council_steps"), config, str(node), side, memory, f"127.0.0.1:{listen}"],
+            text=True,
+            bufsize=1,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        )
         self.rows: list[Row] = []
         self.row: Row | None = None
         self.answers: list[str] = []
@@ -119,15 +141,22 @@ class Council:
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(f'grid = "council"\nsegment_size = "1MiB"\nnodes = {nodes}\ncopies = 2\n{security}\n')
             for node in range(nodes):
-                file.write(f'node {node} {{ address = "127.0.0.1:{self.cables[node, HOME].number}"  '
-                           f'second_address = "127.0.0.1:{self.cables[node, SECOND].number}" }}\n')
+                file.write(
+                    f'node {node} {{ address = "127.0.0.1:{self.cables[node, HOME].number}"  '
+                    f'second_address = "127.0.0.1:{self.cables[node, SECOND].number}" }}\n'
+                )
 
     def __enter__(self) -> "Council":
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         for (node, side), process in self.process.items() if kind else ():
-            print(f"---- {side} process of node {node}: {process.row}, log:", *process.log[-50:], sep="\n", file=sys.stderr)
+            print(
+                f"---- {side} process of node {node}: {process.row}, log:",
+                *process.log[-50:],
+                sep="\n",
+                file=sys.stderr,
+            )
         with contextlib.ExitStack() as stack:
             stack.callback(shutil.rmtree, self.folder)
             for ends in (*self.ports.values(), *self.cables.values()):
@@ -146,6 +175,7 @@ class Council:
 
     def wait(self, node: int, *state: str, of: collections.abc.Iterable[str] = (HOME, SECOND), after: int = 0) -> Row:
         """Waits until the node's processes report this state, in a row whose entry is greater than `after`."""
+
         def agreed() -> Row | None:
             rows = {self.row(node, side) for side in of}
             row = rows.pop()
@@ -162,8 +192,9 @@ class Council:
             self.propose_until(node, HOME, "backup", (HOME, "backup"))
 
     def propose_until(self, node: int, side: str, wish: str, state: tuple[str, str]) -> Row:
-        """Repeats a proposal until both processes report `state`. A proposal is void if the row has changed since it was read. It can also be undone at once,
-        if the council had not yet learned of the other process's restart."""
+        """Repeats a proposal until both processes report `state`. A proposal is void if the row has changed since it
+        was read. It can also be undone at once, if the council had not yet learned of the other process's restart."""
+
         def agreed() -> Row | None:
             row, other = self.row(node, side), self.row(node, SECOND if side == HOME else HOME)
             if row and row.state != state:
@@ -194,7 +225,8 @@ class ThreeNodes(unittest.TestCase):
             grid.start_paired()
             for machine in range(3):  # includes the leader's machine at least once
                 before = [grid.row(node) for node in range(3)]
-                lost = machine, (machine + 2) % 3  # the machine runs the home process of the first node, and the second process of the other
+                # the machine runs the home process of the first node, and the second process of the other
+                lost = machine, (machine + 2) % 3
                 grid.process[lost[0], HOME].kill()
                 grid.process[lost[1], SECOND].kill()
                 grid.wait(lost[0], SECOND, "alone", of=[SECOND])
@@ -229,7 +261,7 @@ class ThreeNodes(unittest.TestCase):
             grid.start_paired()
             leader = grid.leader()
             other = (leader + 1) % grid.nodes
-            grid.cables[leader, HOME].first_s = .8  # the delay applies in each direction
+            grid.cables[leader, HOME].first_s = 0.8  # the delay applies in each direction
             grid.start((other, HOME))
             wait_until(lambda: grid.row(other), what="a row")
 
@@ -253,7 +285,8 @@ class ThreeNodes(unittest.TestCase):
             grid.wait(1, SECOND, "alone")
             rows = grid.process[1, HOME].rows
             assert first
-            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # rule T4: a process gets no row from before its own start
+            # rule T4: a process gets no row from before its own start
+            self.assertTrue(all(row.reign != first.reign for row in rows), rows)
 
     def test_node_is_not_given_to_a_partner_that_has_just_died(self) -> None:
         """Rule T2. The leader has not yet noticed that the partner died."""
@@ -272,12 +305,20 @@ class ThreeNodes(unittest.TestCase):
             for process in grid.process.values():
                 process.kill()
             grid.start((0, HOME))
-            wait_until(lambda: "missing: the servers of the nodes 1, 2" in grid.process[0, HOME].reason_for_no_row(), what="the reason")
+            wait_until(
+                lambda: "missing: the servers of the nodes 1, 2" in grid.process[0, HOME].reason_for_no_row(),
+                what="the reason",
+            )
             idle(1)  # time for a wrong row to appear
             self.assertIsNone(grid.row(0))
             grid.start()
             for node in range(3):
-                wait_until(lambda node=node: grid.row(node) and grid.row(node, SECOND) and grid.row(node) == grid.row(node, SECOND), what=f"a row of {node}")
+                wait_until(
+                    lambda node=node: grid.row(node)
+                    and grid.row(node, SECOND)
+                    and grid.row(node) == grid.row(node, SECOND),
+                    what=f"a row of {node}",
+                )
                 row = grid.row(node)
                 assert row
                 self.assertEqual(row.backup, "alone")
@@ -350,11 +391,17 @@ class FewNodes(unittest.TestCase):
             intact = path.read_bytes()
             for number in range(12):
                 at = rng.randrange(len(intact))
-                damaged = intact[:at] if number % 2 else intact[:at] + bytes([intact[at] ^ 1 << rng.randrange(8)]) + intact[at + 1:]
+                damaged = (
+                    intact[:at]
+                    if number % 2
+                    else intact[:at] + bytes([intact[at] ^ 1 << rng.randrange(8)]) + intact[at + 1 :]
+                )
                 path.write_bytes(damaged)
                 grid.start((0, HOME))
                 self.assertEqual(grid.process[0, HOME].process.wait(PATIENCE_S), 1)
-                wait_until(lambda: "council.table is damaged" in "".join(grid.process[0, HOME].log), what="an explanation")
+                wait_until(
+                    lambda: "council.table is damaged" in "".join(grid.process[0, HOME].log), what="an explanation"
+                )
                 self.assertEqual(path.read_bytes(), damaged)
 
 
@@ -364,7 +411,12 @@ class ForeignRequests(unittest.TestCase):
             grid.start_paired()
             port = grid.ports[grid.leader(), HOME].number
             before = grid.row(1)
-            for fields in ({}, {"sender": {**SENDER, "grid": "other"}}, {"sender": {**SENDER, "node": 3}}, {"sender": {**SENDER, "segment_size": 4096}}):
+            for fields in (
+                {},
+                {"sender": {**SENDER, "grid": "other"}},
+                {"sender": {**SENDER, "node": 3}},
+                {"sender": {**SENDER, "segment_size": 4096}},
+            ):
                 with Connection(port, hello=False, tls=False) as connection:
                     response = connection.call("ask", **fields)
                     self.assertEqual(response["status"], "FAILED_PRECONDITION", fields)
@@ -373,7 +425,12 @@ class ForeignRequests(unittest.TestCase):
             def is_answered(wish: int) -> bool:
                 try:
                     with Connection(port, hello=False, tls=False) as connection:
-                        return connection.call("ask", sender={**SENDER, "node": 1}, seen=1 << 60, wish=wish, start=5, word=1 << 60)["status"] == "OK"
+                        return (
+                            connection.call(
+                                "ask", sender={**SENDER, "node": 1}, seen=1 << 60, wish=wish, start=5, word=1 << 60
+                            )["status"]
+                            == "OK"
+                        )
                 except Closed:  # the impersonated process has reconnected, and its newer connection replaced ours
                     return False
 
@@ -383,7 +440,8 @@ class ForeignRequests(unittest.TestCase):
             self.assertEqual(grid.row(1), before)
 
     def test_pipelined_and_fragmented_requests(self) -> None:
-        """The first request hands the connection to the council. Requests that arrived with it, or arrive in pieces, are not lost."""
+        """The first request hands the connection to the council. Requests that arrived with it, or arrive in pieces,
+        are not lost."""
         with Council() as grid:
             grid.start_paired()
             grid.process[0, SECOND].kill()  # kill the real process, since each process may have only one connection
@@ -399,9 +457,15 @@ class ForeignRequests(unittest.TestCase):
             authority = Authority(os.path.join(grid.folder, "tls"), "council")
             certificates = [authority.node(node) for node in range(3)]
             grid.start_paired()
-            for certificate, status in ((certificates[0], "OK"), (certificates[1], "PERMISSION_DENIED"), (authority.admin("root"), "PERMISSION_DENIED")):
-                with unittest.mock.patch.dict(os.environ, certificate.environment()), \
-                        Connection(grid.ports[1, HOME].number, hello=False, tls=True) as connection:
+            for certificate, status in (
+                (certificates[0], "OK"),
+                (certificates[1], "PERMISSION_DENIED"),
+                (authority.admin("root"), "PERMISSION_DENIED"),
+            ):
+                with (
+                    unittest.mock.patch.dict(os.environ, certificate.environment()),
+                    Connection(grid.ports[1, HOME].number, hello=False, tls=True) as connection,
+                ):
                     self.assertEqual(connection.call("ask", sender=SENDER)["status"], status, certificate)
 
 

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Three machines with two copies and a journal, under load: power cuts, rolling restarts, added nodes, and switching either setting.
+"""Three machines with two copies and a journal, under load: power cuts, rolling restarts, added nodes, and switching
+either setting.
 
 MCOMP_TEST_SEGMENT_MIB sets the segment size of the rolling restart."""
+
 import contextlib
 import glob
 import os
@@ -27,7 +29,8 @@ WHOLE = 2  # StatusResult.journal_state
 
 
 class Writer(threading.Thread):
-    """Writes random bytes to one node until its connection breaks. `image` has all acknowledged writes, and `last` is the one in flight."""
+    """Writes random bytes to one node until its connection breaks. `image` has all acknowledged writes, and `last` is
+    the one in flight."""
 
     def __init__(self, grid, node, size):
         super().__init__()
@@ -43,12 +46,12 @@ class Writer(threading.Thread):
                 self.last = at, _ = self.rng.randrange(len(self.image) - len(data)), data
                 if self.connection.call("write", address=self.base + at, data=data)["status"] != "OK":
                     return
-                self.image[at:at + len(data)] = data
+                self.image[at : at + len(data)] = data
                 self.count += 1
 
     def accepts(self, found):
         at, data = self.last
-        return found in (self.image, self.image[:at] + data + self.image[at + len(data):])
+        return found in (self.image, self.image[:at] + data + self.image[at + len(data) :])
 
 
 class PowerCuts(unittest.TestCase):
@@ -62,10 +65,14 @@ class PowerCuts(unittest.TestCase):
 
     def assert_nothing_is_lost(self, grid, writers):
         for node, writer in enumerate(writers):
-            self.assertTrue(writer.accepts(grid.mcomp("read", node * MIB, MIB, "--raw").stdout), f"node {node} has lost an acknowledged write")
+            self.assertTrue(
+                writer.accepts(grid.mcomp("read", node * MIB, MIB, "--raw").stdout),
+                f"node {node} has lost an acknowledged write",
+            )
 
     def cut_all_with_two_copies(self, grid):
-        """Cuts all power while each node has a backup. A slow machine may cost a node its backup at any time, so this may take several attempts."""
+        """Cuts all power while each node has a backup. A slow machine may cost a node its backup at any time, so this
+        may take several attempts."""
         while True:
             grid.wait_for_two_copies()
             changes = grid.count_role_changes(*range(grid.nodes))
@@ -111,7 +118,7 @@ class PowerCuts(unittest.TestCase):
 
         with DurableGrid() as grid:
             writers = []
-            for machine in MACHINES[:case.scale(3, least=1)]:
+            for machine in MACHINES[: case.scale(3, least=1)]:
                 wait_until(stops_in_sync, what="a shutdown that removes no process")
                 grid.lose_disk(machine)
                 grid.start_machines(*MACHINES)
@@ -129,7 +136,10 @@ class PowerCuts(unittest.TestCase):
                 grid.cut_power(*range(grid.nodes))
             self.assertEqual(txn.said(vote), "PREPARED")
             grid.start_machines(*range(grid.nodes))
-            wait_until(lambda: grid.mcomp("read", node * MIB, 5, "--raw").stdout == b"voted", what="the node to commit what all participants have voted for")
+            wait_until(
+                lambda: grid.mcomp("read", node * MIB, 5, "--raw").stdout == b"voted",
+                what="the node to commit what all participants have voted for",
+            )
             grid.wait_for_two_copies()
             grid.assert_journals_match_memory()
 
@@ -173,7 +183,11 @@ class RollingRestart(unittest.TestCase):
                 grid.start_machines(machine)
                 grid.mcomp("copies", "--wait", PATIENCE)
             clients.wait_until_all_are_served()
-        self.assertIn(resynced_stripes(grid) - before, range(1, part_bytes // STRIPE), "the resyncs have sent stripes that did not change")
+        self.assertIn(
+            resynced_stripes(grid) - before,
+            range(1, part_bytes // STRIPE),
+            "the resyncs have sent stripes that did not change",
+        )
         if grid.count_takeovers() == takeovers:
             self.assertEqual(clients.unknown, 0)
         return clients.unknown == 0
@@ -181,11 +195,18 @@ class RollingRestart(unittest.TestCase):
     def test_rolling_restart_under_load(self):
         size = int(os.environ.get("MCOMP_TEST_SEGMENT_MIB") or 8) * MIB
         part = random.Random(1).randbytes(4 * MIB)
-        addresses = [node * size + at for node in MACHINES for at in range(MIB, size - len(part), 4 * len(part) if size > 64 * MIB else len(part))]
+        addresses = [
+            node * size + at
+            for node in MACHINES
+            for at in range(MIB, size - len(part), 4 * len(part) if size > 64 * MIB else len(part))
+        ]
         with LargeGrid(segment_size=size) as grid:
             for address in addresses:
                 grid.mcomp("write", address, stdin=part)
-            wait_until(lambda: self.restart_in_turn(grid, len(part)), what="a rolling restart without a write whose outcome is unknown")
+            wait_until(
+                lambda: self.restart_in_turn(grid, len(part)),
+                what="a rolling restart without a write whose outcome is unknown",
+            )
             for address in addresses:
                 self.assertTrue(grid.mcomp("read", address, len(part), "--raw").stdout == part)
 
@@ -202,17 +223,41 @@ class RollingRestart(unittest.TestCase):
 
 class Checkpoints(unittest.TestCase):
     def test_resyncs_finish_between_checkpoints(self):
-        """A client writes as fast as it can, so that one checkpoint follows the other while processes are stopped, killed and lose power."""
+        """A client writes as fast as it can, so that one checkpoint follows the other while processes are stopped,
+        killed and lose power."""
         with DurableGrid(segment_size=16 * MIB) as grid:
-            load = ["bench", "--op", "write", "--size", "60KiB", "--depth", "8", "--span", "15MiB", "--seconds", "3600", "--timeout", PATIENCE]
-            with subprocess.Popen([program("mcomp"), "--config", grid.config, *load], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as bench:
+            load = [
+                "bench",
+                "--op",
+                "write",
+                "--size",
+                "60KiB",
+                "--depth",
+                "8",
+                "--span",
+                "15MiB",
+                "--seconds",
+                "3600",
+                "--timeout",
+                PATIENCE,
+            ]
+            with subprocess.Popen(
+                [program("mcomp"), "--config", grid.config, *load], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+            ) as bench:
                 try:
                     for _ in range(case.scale(20, least=5)):
-                        side, syncs = grid.rng.choice((HOME, SECOND)), grid.status(0, grid.primary(0)).get("journal_syncs", 0)
-                        wait_until(lambda syncs=syncs: abs(grid.status(0, grid.primary(0)).get("journal_syncs", syncs) - syncs) > 50, what="writes")
+                        side, syncs = (
+                            grid.rng.choice((HOME, SECOND)),
+                            grid.status(0, grid.primary(0)).get("journal_syncs", 0),
+                        )
+                        wait_until(
+                            lambda syncs=syncs: abs(grid.status(0, grid.primary(0)).get("journal_syncs", syncs) - syncs)
+                            > 50,
+                            what="writes",
+                        )
                         grid.kill_process(0, side, grid.rng.choice((signal.SIGTERM, signal.SIGKILL)))
                         grid.processes[0, side].wait()
-                        if grid.rng.random() < .5:
+                        if grid.rng.random() < 0.5:
                             grid.cut_power(side)
                             grid.start_machines(side)
                         else:
@@ -228,18 +273,22 @@ class SwitchingGrid(DurableGrid):
     server = None  # path of another mcompd than the one under test
 
     def launcher_of(self, node, side):
-        return ["/bin/sh", "-c", 'shift; exec "$0" "$@"', self.server] if self.server else super().launcher_of(node, side)
+        return (
+            ["/bin/sh", "-c", 'shift; exec "$0" "$@"', self.server] if self.server else super().launcher_of(node, side)
+        )
 
     def write_config(self, name=None, segment_size=None, **options):
         super().write_config(name, segment_size, **options)
-        for path in [self.config, *(self.disk(machine, "mcomp.cfg") for machine in MACHINES)] if self.copies == 1 else []:
+        for path in (
+            [self.config, *(self.disk(machine, "mcomp.cfg") for machine in MACHINES)] if self.copies == 1 else []
+        ):
             with open(path, encoding="utf-8") as file:
                 text = re.sub(r'copies = 2\n|second_address = "[^"]*"', "", file.read())
             with open(path, "w", encoding="utf-8") as file:
                 file.write(text)
 
     def processes_of(self, machine):
-        return super().processes_of(machine)[:self.copies]
+        return super().processes_of(machine)[: self.copies]
 
     def _remove_segments(self):
         self.copies = 2
@@ -285,7 +334,10 @@ class Switching(unittest.TestCase):
     def cut_all(self):
         grid = self.grid
         processes = [process for machine in MACHINES for process in grid.processes_of(machine)]
-        wait_until(lambda: all(grid.status(*process).get("journal_state") == WHOLE for process in processes), what="all journals to be complete")
+        wait_until(
+            lambda: all(grid.status(*process).get("journal_state") == WHOLE for process in processes),
+            what="all journals to be complete",
+        )
         if grid.copies == 2:
             grid.wait_for_two_copies()
         grid.cut_power(*MACHINES)
@@ -348,7 +400,10 @@ class Switching(unittest.TestCase):
             if node == 1:
                 grid.cut_power(node)
             grid.start_processes((node, HOME))
-            wait_until(lambda node=node: grid.status(node, HOME).get("copy_role") == PRIMARY, what="the only copy to be served without a council")
+            wait_until(
+                lambda node=node: grid.status(node, HOME).get("copy_role") == PRIMARY,
+                what="the only copy to be served without a council",
+            )
             self.write()
         grid.start_processes(*((node, SECOND) for node in MACHINES))
         self.cut_all()

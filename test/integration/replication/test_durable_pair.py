@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The rules of a node with two copies and a journal (docs/internals/journal-copies.md), one at a time. test/faults/defects checks that these tests fail
-if a rule is broken."""
+"""The rules of a node with two copies and a journal (docs/internals/journal-copies.md), one at a time.
+test/faults/defects checks that these tests fail if a rule is broken."""
+
 import contextlib
 import glob
 import os
@@ -25,11 +26,12 @@ from lib.wire import Closed, Connection
 STRIPE = 1 << 16
 COUNCIL = (0, HOME)
 FAILS = 3  # StatusResult.journal_state
-QUIET_S = .3  # time in which a response that is sent too early would arrive
+QUIET_S = 0.3  # time in which a response that is sent too early would arrive
 
 
 class Pair(DurableGrid):
-    """Node 1 of a grid whose council has only node 0's home process as a member. Each process has its own disk faults. Addresses are relative to node 1."""
+    """Node 1 of a grid whose council has only node 0's home process as a member. Each process has its own disk faults.
+    Addresses are relative to node 1."""
 
     def __init__(self, size: int = 1 << 20) -> None:
         super().__init__(nodes=2, segment_size=size)
@@ -64,14 +66,24 @@ class Pair(DurableGrid):
             for path in glob.glob(f"{self.memory(1, side)}*"):
                 if side == SECOND or ".second" not in path:
                     os.unlink(path)
-            lose_unsynced(f"{self.controls(f'1.{side}')}/{self.processes[1, side].pid}", self.journal(1, side), self.rng)
+            lose_unsynced(
+                f"{self.controls(f'1.{side}')}/{self.processes[1, side].pid}", self.journal(1, side), self.rng
+            )
 
     def wait_for_role(self, side, role, copies=None):
-        wait_until(lambda: (status := self.status(1, side)).get("copy_role") == role and copies in (None, status["copies"]), what=f"role {role} of side {side}")
+        wait_until(
+            lambda: (status := self.status(1, side)).get("copy_role") == role and copies in (None, status["copies"]),
+            what=f"role {role} of side {side}",
+        )
 
     def wait_for_text(self, side, text):
-        """Waits until the process gives this reason for its role, or the node is served with two copies. Returns its status."""
-        return wait_until(lambda: (text in (status := self.status(1, side)).get("copy_text", "") or status.get("copies") == 2) and status, what=text)
+        """Waits until the process gives this reason for its role, or the node is served with two copies. Returns its
+        status."""
+        return wait_until(
+            lambda: (text in (status := self.status(1, side)).get("copy_text", "") or status.get("copies") == 2)
+            and status,
+            what=text,
+        )
 
     def connect(self, side):
         return Connection(self.address(1, side))
@@ -94,14 +106,21 @@ class Pair(DurableGrid):
             self.kill_process(node, side, signal.SIGCONT)
 
     def replay(self, side):
-        """Starts a process without a council, so that no resync changes its memory, and waits until it has loaded its journal."""
+        """Starts a process without a council, so that no resync changes its memory, and waits until it has loaded its
+        journal."""
         self.kill_process(*COUNCIL)
         self.start_sides(side)
-        wait_until(lambda: "does not know yet" in (one := self.status(1, side)).get("copy_text", "") or one.get("copy_role") == PRIMARY, what="the replay")
+        wait_until(
+            lambda: "does not know yet" in (one := self.status(1, side)).get("copy_text", "")
+            or one.get("copy_role") == PRIMARY,
+            what="the replay",
+        )
 
     def take_image(self, side):
         """Copies the files of an idle process, and returns a function that puts them back."""
-        states = glob.glob(self.disk(self.machine_of(1, side), f"*/{self.name}.1{'.second' if side == SECOND else ''}.memory"))
+        states = glob.glob(
+            self.disk(self.machine_of(1, side), f"*/{self.name}.1{'.second' if side == SECOND else ''}.memory")
+        )
         assert len(states) == 1
         files = {}
         with self.frozen(1, side):
@@ -113,6 +132,7 @@ class Pair(DurableGrid):
             for path, content in files.items():
                 with open(path, "wb" if path in states else "r+b") as file:
                     file.write(content)
+
         return put_back
 
 
@@ -153,7 +173,12 @@ class Responses(unittest.TestCase):
                 waiting["write"].send("write", address=grid.size, data=b"unsynced")
                 wait_until(lambda: grid.has_in_memory(1 - side, b"unsynced"), what="the backup to get the write")
                 waiting["read"].send("read", address=grid.size, length=8)
-                waiting["vote"].send("prepare", **session.prepare_fields(1, [(1, session.id(1))], writes=[txn.write(grid.size + STRIPE, b"prepared")]))
+                waiting["vote"].send(
+                    "prepare",
+                    **session.prepare_fields(
+                        1, [(1, session.id(1))], writes=[txn.write(grid.size + STRIPE, b"prepared")]
+                    ),
+                )
                 self.assertEqual(have_succeeded(waiting), [])
                 grid.kill_process(1, 1 - side)
                 wait_until(lambda: grid.status(1, side).get("copies") != 2, what="the backup to be removed")
@@ -164,13 +189,17 @@ class Responses(unittest.TestCase):
 
     def test_responses_wait_for_the_backup(self):
         with Pair() as grid:
-            for obstacle, operation, fields in ((lambda side: grid.frozen(1, side), "read", {"length": 8}),
-                                                (lambda side: grid.fault(side, "stuck"), "write", {"data": b"unsynced"})):
+            for obstacle, operation, fields in (
+                (lambda side: grid.frozen(1, side), "read", {"length": 8}),
+                (lambda side: grid.fault(side, "stuck"), "write", {"data": b"unsynced"}),
+            ):
                 side = grid.primary(1)
                 with grid.connect(side) as connection, obstacle(1 - side):
                     connection.send(operation, address=grid.size, **fields)
                     if succeeds(connection):
-                        self.assertNotEqual(grid.status(1, side).get("copies"), 2, f"a {operation} has not waited for the backup")
+                        self.assertNotEqual(
+                            grid.status(1, side).get("copies"), 2, f"a {operation} has not waited for the backup"
+                        )
 
     def test_follower_becomes_the_backup_only_after_its_sync(self):
         with Pair() as grid:
@@ -191,11 +220,15 @@ class Responses(unittest.TestCase):
             data = random.Random(1).randbytes(part)
             connections = [stack.enter_context(grid.connect(HOME)) for _ in range(9)]
             with grid.fault(HOME, "stuck"):
-                with contextlib.suppress(OSError):  # a slow machine may reach the time after which the server refuses changes
+                # a slow machine may reach the time after which the server refuses changes
+                with contextlib.suppress(OSError):
                     for number, connection in enumerate(connections, 1):
                         connection.send("write", address=grid.size + number * part, data=data)
-                wait_until(lambda: segment_data(grid.memory(1, HOME)).count(data[-16:]) == 9 or grid.status(1, HOME).get("journal_state") == FAILS,
-                           what="the writes to reach the memory")
+                wait_until(
+                    lambda: segment_data(grid.memory(1, HOME)).count(data[-16:]) == 9
+                    or grid.status(1, HOME).get("journal_state") == FAILS,
+                    what="the writes to reach the memory",
+                )
                 grid.kill_process(1, HOME)
             with grid.fault(HOME, "slow"):  # the gap takes several syncs
                 grid.start_sides(HOME)
@@ -218,8 +251,11 @@ class Roles(unittest.TestCase):
                 wait_until(lambda: grid.has_in_memory(1 - side, b"unsynced"), what="the backup to get the write")
                 operator.send("end_copies")  # makes the second process fail back at once
                 if side == SECOND:
-                    wait_until(lambda: re.search("cannot write the last changes|op=resign", grid.processes[1, side].log()),  # It resigns if we are 3 s late.
-                               what="the primary to give up on its disk")
+                    # It resigns if we are 3 s late.
+                    wait_until(
+                        lambda: re.search("cannot write the last changes|op=resign", grid.processes[1, side].log()),
+                        what="the primary to give up on its disk",
+                    )
             grid.wait_for_role(HOME, PRIMARY)
             if side == HOME:
                 self.skipTest("the node had failed back before the test could ask for it")
@@ -240,16 +276,23 @@ class Roles(unittest.TestCase):
                 logged = len(grid.processes[1, 1 - side].log())
                 grid.start_sides(side)
                 self.assertEqual(grid.wait_for_text(1 - side, "this one lacks")["copies"], 2)
-                sent = re.findall(r"op=fill stripes=16 sent=(\d+)", grid.processes[1, 1 - side].log()[logged:])  # A stall repeats the resync.
+                # A stall repeats the resync.
+                sent = re.findall(r"op=fill stripes=16 sent=(\d+)", grid.processes[1, 1 - side].log()[logged:])
                 self.assertLessEqual(max(map(int, sent)), 1, "the resync has sent more than changed")
             grid.write(0, b"finally")
-            wait_until(lambda: len({last_stamp(grid.journal(1, side)) for side in (HOME, SECOND)}) == 1, what="both journals to end at the same LSN")
+            wait_until(
+                lambda: len({last_stamp(grid.journal(1, side)) for side in (HOME, SECOND)}) == 1,
+                what="both journals to end at the same LSN",
+            )
 
     def test_process_without_its_disk_keeps_its_claim_and_its_vote(self):
         with Pair() as grid:
             grid.write(0, b"data")
             wait_until(lambda: grid.primary(1) == HOME)
-            wait_until(lambda: "op=serve" in grid.processes[COUNCIL].log(), what="node 0, since only a node that has served misses its journal")
+            wait_until(
+                lambda: "op=serve" in grid.processes[COUNCIL].log(),
+                what="node 0, since only a node that has served misses its journal",
+            )
             grid.kill_process(*COUNCIL)
             grid.cut(HOME, SECOND)
             for process in (COUNCIL, (1, HOME)):
@@ -261,7 +304,9 @@ class Roles(unittest.TestCase):
             wait_until(lambda: "has all its data again" in grid.processes[1, HOME].log(), what="the replay")
             grid.start_sides(SECOND)
             self.assertEqual(grid.read(0, 4), b"data")
-            self.assertNotIn("op=serve", grid.processes[1, SECOND].log(), "the node was given to a process that was down")
+            self.assertNotIn(
+                "op=serve", grid.processes[1, SECOND].log(), "the node was given to a process that was down"
+            )
             self.assertIn("mount that disk", grid.status(*COUNCIL)["copy_text"])
 
     def test_full_resync_clears_what_the_primary_never_had(self):
@@ -272,11 +317,24 @@ class Roles(unittest.TestCase):
                 grid.kill_process(*COUNCIL)
                 grid.kill_process(1, 1 - side)
                 connection.send("write", address=grid.size + STRIPE, data=b"unconfirmed")
-                wait_until(lambda: grid.has_in_memory(side, b"unconfirmed"), what="the write to reach the primary's memory")
+                wait_until(
+                    lambda: grid.has_in_memory(side, b"unconfirmed"), what="the write to reach the primary's memory"
+                )
                 grid.kill_process(1, side)
             os.unlink(grid.journal(1, side))
-            subprocess.run([program("mcompd"), "--config", grid.config_of(1, side), "--node", "1", "--salvage-journal",
-                            *(["--second"] if side == SECOND else [])], capture_output=True, check=True)
+            subprocess.run(
+                [
+                    program("mcompd"),
+                    "--config",
+                    grid.config_of(1, side),
+                    "--node",
+                    "1",
+                    "--salvage-journal",
+                    *(["--second"] if side == SECOND else []),
+                ],
+                capture_output=True,
+                check=True,
+            )
             grid.start_processes(COUNCIL, (1, 1 - side))
             grid.wait_for_role(1 - side, PRIMARY)
             grid.start_sides(side)
@@ -290,7 +348,11 @@ class Roles(unittest.TestCase):
             grid.wait_for_role(HOME, PRIMARY, copies=1)
             with grid.fault(HOME, "broken"), grid.connect(HOME) as connection:
                 connection.send("write", address=grid.size, data=b"unsynced")
-                wait_until(lambda: "op=resign" in grid.processes[1, HOME].log() or grid.status(1, HOME).get("journal_state") == FAILS, what="the failure")
+                wait_until(
+                    lambda: "op=resign" in grid.processes[1, HOME].log()
+                    or grid.status(1, HOME).get("journal_state") == FAILS,
+                    what="the failure",
+                )
                 idle(2 * QUIET_S)
                 self.assertNotIn("op=resign", grid.processes[1, HOME].log())
 
@@ -372,7 +434,9 @@ class Roles(unittest.TestCase):
             grid.write(0, b"new")
             grid.cut(HOME, SECOND)
             grid.replay(SECOND)
-            self.assertNotIn("op=replay", grid.processes[1, SECOND].log(), "a journal that lacks acknowledged writes was replayed")
+            self.assertNotIn(
+                "op=replay", grid.processes[1, SECOND].log(), "a journal that lacks acknowledged writes was replayed"
+            )
 
 
 class Histories(unittest.TestCase):
@@ -384,7 +448,9 @@ class Histories(unittest.TestCase):
         return grid.take_image(HOME)
 
     def recover_empty(self, grid):
-        wait_until(lambda: any(grid.status(1, side).get("lost_ns") for side in (HOME, SECOND)), what="the loss to be noticed")
+        wait_until(
+            lambda: any(grid.status(1, side).get("lost_ns") for side in (HOME, SECOND)), what="the loss to be noticed"
+        )
         wait_until(lambda: grid.mcomp("recover", "--yes", "empty", check=False).returncode == 0, what="the recovery")
 
     def assert_second_keeps_its_data(self, grid, text):

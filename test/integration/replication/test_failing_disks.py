@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""With two copies and a journal, a disk that fails or hangs costs one copy and no data. Only an operator gives up acknowledged writes."""
+"""With two copies and a journal, a disk that fails or hangs costs one copy and no data. Only an operator gives up
+acknowledged writes."""
+
 import json
 import os
 import pathlib
@@ -23,7 +25,10 @@ MIB = 1 << 20
 
 def write(grid: DurableGrid, text: str, address: int = 100) -> None:
     """Writes to node 0, and repeats the write if its outcome is unknown."""
-    wait_until(lambda: grid.mcomp("write", address, "--text", text, "--timeout", "10s", check=False).returncode == 0, what="a write")
+    wait_until(
+        lambda: grid.mcomp("write", address, "--text", text, "--timeout", "10s", check=False).returncode == 0,
+        what="a write",
+    )
 
 
 def read(grid: DurableGrid) -> bytes:
@@ -31,22 +36,30 @@ def read(grid: DurableGrid) -> bytes:
 
 
 def findings(grid: DurableGrid) -> str:
-    return "\n".join(finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", "--timeout", "10s", check=False).stdout))
+    return "\n".join(
+        finding["text"]
+        for finding in json.loads(grid.mcomp("--json", "doctor", "--timeout", "10s", check=False).stdout)
+    )
 
 
 def segment_id(grid: DurableGrid) -> int:
     """Returns the id that clients get from the process that serves node 0."""
+
     def ask(side: int) -> int:
         try:
             with Connection(grid.address(0, side), hello=False) as node:
                 return node.call("hello", protocol_version=1).get("hello", {}).get("segment_id", 0)
         except (OSError, Closed):
             return 0
+
     return wait_until(lambda: ask(HOME) or ask(SECOND), what="node 0 to be served")
 
 
 def wait_until_alone(grid: DurableGrid, side: int) -> None:
-    wait_until(lambda: (status := grid.status(0, side)).get("copy_role") == PRIMARY and status.get("copies") == 1, what="node 0 to be served alone")
+    wait_until(
+        lambda: (status := grid.status(0, side)).get("copy_role") == PRIMARY and status.get("copies") == 1,
+        what="node 0 to be served alone",
+    )
 
 
 def stop_second(grid: DurableGrid) -> None:
@@ -91,18 +104,28 @@ class FailingDisks(unittest.TestCase):
     def test_broken_disk_is_replaced_by_the_other_and_reported(self) -> None:
         """Machine 1 has node 0's backup and node 1's primary."""
         with MonitoredGrid() as grid:
-            wait_until(lambda: "3 of 3 nodes have all their data on two disks" in findings(grid) and grid.primary(0) == grid.primary(1) == HOME)
+            wait_until(
+                lambda: "3 of 3 nodes have all their data on two disks" in findings(grid)
+                and grid.primary(0) == grid.primary(1) == HOME
+            )
             self.assertRegex(grid.mcomp("status").stdout.decode(), r"COPIES +JOURNAL\n.* 2/2 +always\n")
             self.assertRegex(grid.mcomp("copies").stdout.decode(), r"JOURNAL +SYNC\n.* always +[\d.]+ .?s\n")
             self.assertEqual(grid.metrics(HOME)["mcomp_disks"], "2")
-            self.assertLessEqual({"mcomp_journal_replayed_bytes", "mcomp_journal_syncs_total"}, set(grid.metrics(SECOND)))
+            self.assertLessEqual(
+                {"mcomp_journal_replayed_bytes", "mcomp_journal_syncs_total"}, set(grid.metrics(SECOND))
+            )
             with grid.disk_fault(1, "broken"):
                 write(grid, "first")
                 write(grid, "other", MIB)
                 self.assertEqual(grid.status(1, SECOND).get("copy_role"), PRIMARY)
-                wait_until(lambda: "node 0 has its data on one disk only: the node's other process refuses to follow: its journal fails" in findings(grid))
+                wait_until(
+                    lambda: "node 0 has its data on one disk only: the node's other process refuses to follow: its journal fails"
+                    in findings(grid)
+                )
                 self.assertEqual(json.loads(grid.mcomp("--json", "status").stdout)[0]["disks"], 1)
-                self.assertEqual((grid.metrics(HOME)["mcomp_disks"], grid.metrics(SECOND)["mcomp_journal_failed"]), ("1", "1"))
+                self.assertEqual(
+                    (grid.metrics(HOME)["mcomp_disks"], grid.metrics(SECOND)["mcomp_journal_failed"]), ("1", "1")
+                )
                 self.assertEqual(grid.processes[1, HOME].log().count("op=resign"), 1)
             wait_until(lambda: "must first work for 10 s" in grid.status(0, HOME).get("copy_text", ""))
             grid.wait_for_two_copies()
@@ -114,7 +137,10 @@ class FailingDisks(unittest.TestCase):
         wait_until(lambda: grid.primary(0) == HOME)
         with grid.disk_fault(1, "stuck"), Connection(grid.port(0)) as writer, Connection(grid.port(0)) as reader:
             writer.send("write", address=100, data=b"first")
-            wait_until(lambda: reader.call("read", address=MIB - 8, length=8) and grid.status(0, HOME).get("copies") == 1, what="the backup's removal")
+            wait_until(
+                lambda: reader.call("read", address=MIB - 8, length=8) and grid.status(0, HOME).get("copies") == 1,
+                what="the backup's removal",
+            )
             self.assertEqual(writer.receive()["status"], "OK")
             write(grid, "other", MIB + 100)
             self.assertEqual(read_after_power_cut(grid, 0, 2), b"first")
@@ -144,15 +170,22 @@ class FailingDisks(unittest.TestCase):
                 grid.kill_process(node, HOME, signal.SIGSTOP)
             wait_until(lambda: "until the council has a leader" in grid.processes[0, HOME].log()[logged:])
             with grid.disk_fault(0, "broken"):
+
                 def has_resigned() -> bool:  # A write may time out before the server gets it.
-                    self.assertNotEqual(grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0)
+                    self.assertNotEqual(
+                        grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0
+                    )
                     return "op=resign" in grid.processes[0, HOME].log()
+
                 wait_until(has_resigned)
                 grid.kill_process(0, SECOND)
             self.assertEqual(grid.processes[0, HOME].log().count("op=resign"), 1)
             for node in (1, 2):
                 grid.kill_process(node, HOME, signal.SIGCONT)
-            wait_until(lambda: grid.status(0, HOME).get("copy_role") == PRIMARY or "op=follow" in grid.processes[0, HOME].log().partition("op=resign")[2])
+            wait_until(
+                lambda: grid.status(0, HOME).get("copy_role") == PRIMARY
+                or "op=follow" in grid.processes[0, HOME].log().partition("op=resign")[2]
+            )
             self.assertEqual(grid.status(0, HOME).get("copy_role"), PRIMARY, "the node went to a dead process")
             self.assertEqual(read(grid), b"first")
 
@@ -164,18 +197,26 @@ class FailingDisks(unittest.TestCase):
             grid.reset_process(0, SECOND)
             grid.mcomp("write", 0, stdin=data)
             with grid.disk_fault(0, "broken"):
-                wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 0, "--timeout", "1s", stdin=data[:8], check=False).stderr)
+                wait_until(
+                    lambda: b"cannot write its journal"
+                    in grid.mcomp("write", 0, "--timeout", "1s", stdin=data[:8], check=False).stderr
+                )
                 grid.start_processes((0, SECOND))
                 wait_until_alone(grid, SECOND)
                 grid.cut_power(0, 1, 2)
             grid.start_machines(1, 2)
-            self.assertTrue(grid.mcomp("read", 0, len(data), "--raw").stdout == data, "the partner's journal has other data")
+            self.assertTrue(
+                grid.mcomp("read", 0, len(data), "--raw").stdout == data, "the partner's journal has other data"
+            )
 
     def test_detached_journal_is_continued_when_its_disk_recovers(self) -> None:
         with DurableGrid() as grid:
             stop_second(grid)
             with grid.disk_fault(0, "broken"), grid.disk_fault(1, "slow"):
-                wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 100, "--text", "first", "--timeout", "1s", check=False).stderr)
+                wait_until(
+                    lambda: b"cannot write its journal"
+                    in grid.mcomp("write", 100, "--text", "first", "--timeout", "1s", check=False).stderr
+                )
                 grid.start_processes((0, SECOND))
                 wait_until(lambda: "op=detach" in grid.processes[0, HOME].log())
                 grid.kill_process(0, SECOND)
@@ -193,7 +234,10 @@ class Advice(unittest.TestCase):
             with grid.disk_fault(0, "stuck"):
                 write(grid, "other", 2 * MIB)
                 write(grid, "first")
-                wait_until(lambda: grid.metrics(HOME).get("mcomp_journal_failed") == "1", what="the former primary to report its disk")
+                wait_until(
+                    lambda: grid.metrics(HOME).get("mcomp_journal_failed") == "1",
+                    what="the former primary to report its disk",
+                )
                 self.assertNotIn(b"replace its machine", grid.mcomp("copies", "--timeout", "1s", check=False).stderr)
                 wait_until(lambda: "is served by its home process" in grid.status(2, SECOND).get("copy_text", ""))
 
@@ -205,7 +249,10 @@ class Advice(unittest.TestCase):
             os.truncate(grid.journal(0, SECOND), MIB)
             grid.start_machines(1)
             remedy = b"run 'mcompd --node 0 --second --reset'. Otherwise see docs/run/recovery.md\n"
-            wait_until(lambda: grid.mcomp("copies", check=False).stderr.count(remedy) == 2, what="both processes to show the whole remedy")
+            wait_until(
+                lambda: grid.mcomp("copies", check=False).stderr.count(remedy) == 2,
+                what="both processes to show the whole remedy",
+            )
 
     def test_doctor_suspects_the_disks_if_only_the_backup_answers(self) -> None:
         """Two voters are suspended, so the backup cannot take over."""
@@ -231,16 +278,25 @@ class LostDisk(unittest.TestCase):
                 grid.cut_power(0)
                 grid.lose_disk(0)
                 grid.start_processes((0, SECOND))
-                wait_until(lambda: "which served it alone. This one has the data up to" in grid.status(0, SECOND).get("copy_text", ""))
+                wait_until(
+                    lambda: "which served it alone. This one has the data up to"
+                    in grid.status(0, SECOND).get("copy_text", "")
+                )
                 grid.kill_process(0, SECOND, signal.SIGSTOP)
                 grid.start_machines(0)
                 wait_until(lambda: "may have an older copy" in grid.processes[0, HOME].log())
                 grid.kill_process(0, SECOND, signal.SIGCONT)
                 wait_until(lambda: "has an older copy" in (log := grid.processes[0, HOME].log()) or "with zeros" in log)
                 self.assertNotIn("with zeros", grid.processes[0, HOME].log())
-                self.assertRegex(grid.mcomp("copies", check=False).stderr, rb"node 0, home process: it lost its memory.*\n.*node 0, second process: it keeps")
+                self.assertRegex(
+                    grid.mcomp("copies", check=False).stderr,
+                    rb"node 0, home process: it lost its memory.*\n.*node 0, second process: it keeps",
+                )
                 self.assertNotIn("'mcompd --node 0 --second' runs", findings(grid))
-                self.assertIn(b"journal   node 0 continues with the copy of its other process, last changed at", grid.mcomp("recover", check=False).stdout)
+                self.assertIn(
+                    b"journal   node 0 continues with the copy of its other process, last changed at",
+                    grid.mcomp("recover", check=False).stdout,
+                )
                 with grid.disk_fault(1, "broken"):
                     self.assertNotEqual(grid.mcomp("recover", "--yes", "journal", check=False).returncode, 0)
                     self.assertTrue(grid.status(0, HOME).get("lost_ns"))
@@ -260,7 +316,10 @@ class LostDisk(unittest.TestCase):
             for _ in range(8):
                 grid.mcomp("write", 0, stdin=b"x" * MIB)
             grid.cut_power(0)
-            directories = [f"{grid.controls(0)}/journal", *(entry.path for entry in os.scandir(grid.disk(0, "")) if entry.is_dir())]
+            directories = [
+                f"{grid.controls(0)}/journal",
+                *(entry.path for entry in os.scandir(grid.disk(0, "")) if entry.is_dir()),
+            ]
             for i, directory in enumerate(directories):
                 shutil.move(directory, f"{grid.journal_root}/old{i}")
             grid.start_processes((0, SECOND))
@@ -280,6 +339,7 @@ class LostDisk(unittest.TestCase):
 
     def test_replaced_machine_does_not_offer_an_abandoned_snapshot(self) -> None:
         with DurableGrid(snapd=True) as grid:
+
             def take_snapshot(text: str) -> str:
                 write(grid, text)
                 wait_until(lambda: grid.mcomp("snapshot", "now", check=False).returncode == 0, what="a snapshot")

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Clients see a failover as a pause, and nothing else. See docs/internals/replication.md."""
+
 import signal
 import unittest
 
@@ -21,7 +22,10 @@ class Failover(unittest.TestCase):
                     clients.wait_until_all_are_served()
                     side = grid.primary(node)
                     grid.kill_process(node, side, number)
-                    print(f"{number.name} of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
+                    print(
+                        f"{number.name} of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms",
+                        flush=True,
+                    )
                     if number == signal.SIGKILL:
                         grid.start_processes((node, side))
                     else:
@@ -41,7 +45,10 @@ class Failover(unittest.TestCase):
                 clients.wait_until_all_are_served()
                 side = grid.primary(node)
                 grid.kill_process(node, side, signal.SIGTERM)
-                print(f"orderly end of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
+                print(
+                    f"orderly end of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms",
+                    flush=True,
+                )
                 self.assertEqual(grid.processes[node, side].wait(), 0)
                 grid.start_processes((node, side))
                 grid.wait_for_two_copies()

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Three machines with two copies, each with its own disk, lose power at random times and restart in random order. The grid recovers the newest snapshot that is
-intact on any disk. The machines' clocks step forward and back meanwhile.
+"""Three machines with two copies, each with its own disk, lose power at random times and restart in random order. The
+grid recovers the newest snapshot that is intact on any disk. The machines' clocks step forward and back meanwhile.
 
 MCOMP_TEST_SEED repeats a run. MCOMP_TEST_SCALE sets the fraction of the rounds that run."""
+
 from __future__ import annotations
 
 import glob
@@ -87,7 +88,8 @@ class PowerCuts(unittest.TestCase):
         return name
 
     def scatter(self, disks: Disks, name: str) -> None:
-        """Leaves the file on a random subset of the disks, as retention or missed copies would, and damages some of the copies."""
+        """Leaves the file on a random subset of the disks, as retention or missed copies would, and damages some of the
+        copies."""
         holder = disks.files()[[os.path.basename(path) for path in disks.files()].index(name)]
         content = disks.grid.path(name)
         shutil.copy(holder, content)
@@ -97,7 +99,7 @@ class PowerCuts(unittest.TestCase):
             if machine in having:
                 os.makedirs(os.path.dirname(path), exist_ok=True)
                 shutil.copy(content, path)
-                if self.rng.random() < .2:
+                if self.rng.random() < 0.2:
                     disks.damage(path)
             elif os.path.exists(path):
                 os.unlink(path)
@@ -107,16 +109,20 @@ class PowerCuts(unittest.TestCase):
         order = self.rng.sample(MACHINES, len(MACHINES))
         for machine in order:
             self.start(grid, machine)
-            idle(self.rng.choice((0, .05, .5, 3)) * self.rng.random())
+            idle(self.rng.choice((0, 0.05, 0.5, 3)) * self.rng.random())
         return order
 
     def cut_power_during_a_command(self, grid: ReplicatedGrid, disks: Disks) -> list[str]:
-        """Cuts the power during a status request, a snapshot or a restore. Returns the files from which the grid may recover."""
+        """Cuts the power during a status request, a snapshot or a restore. Returns the files from which the grid may
+        recover."""
         older = self.rng.choice([path for path in disks.files() if path not in disks.damaged])
         command = self.rng.choice((["status"], ["snapshot", "now"], ["snapshot", "restore", "--yes", older]))
-        with subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, *command], stdout=subprocess.DEVNULL,
-                              stderr=subprocess.DEVNULL) as process:
-            idle(self.rng.random() * .3)
+        with subprocess.Popen(
+            [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, *command],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        ) as process:
+            idle(self.rng.random() * 0.3)
             done = process.poll() == 0
             grid.cut_power(*MACHINES)
             process.kill()
@@ -126,7 +132,10 @@ class PowerCuts(unittest.TestCase):
 
     def test_newest_snapshot_on_any_disk_is_restored(self) -> None:
         rounds = case.scale(ROUNDS, 3)
-        with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks, snapshot="interval = 0  keep = 1000  copies = 1") as grid:
+        with (
+            SteppingClocks(len(MACHINES), SEED) as clocks,
+            Machines(clocks, snapshot="interval = 0  keep = 1000  copies = 1") as grid,
+        ):
             disks = Disks(grid)
             for number in range(rounds):
                 for _ in range(self.rng.randrange(1, 4)):
@@ -136,11 +145,14 @@ class PowerCuts(unittest.TestCase):
                 grid.mcomp("write", 0, "--text", "behind it")
                 expected = self.cut_power_during_a_command(grid, disks)
                 orders = [self.start_in_random_order(grid)]
-                while self.rng.random() < .4:  # another cut, at any stage of the recovery
+                while self.rng.random() < 0.4:  # another cut, at any stage of the recovery
                     idle(self.rng.random() * 2)
                     grid.cut_power(*MACHINES)
                     orders.append(self.start_in_random_order(grid))
-                print(f"MCOMP_TEST_SEED={SEED}, round {number}: {orders}, {[os.path.relpath(path, grid.directory) for path in expected]}", flush=True)
+                print(
+                    f"MCOMP_TEST_SEED={SEED}, round {number}: {orders}, {[os.path.relpath(path, grid.directory) for path in expected]}",
+                    flush=True,
+                )
                 self.assertIn(self.read_image(grid), [File(path).image() for path in expected], "these are other bytes")
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
@@ -149,7 +161,11 @@ class PowerCuts(unittest.TestCase):
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
             for lost_machine in MACHINES:
-                expected = [grid.mcomp("write", node * K, "--text", f"saved {lost_machine}") and f"saved {lost_machine}".encode() for node in range(grid.nodes)]
+                expected = [
+                    grid.mcomp("write", node * K, "--text", f"saved {lost_machine}")
+                    and f"saved {lost_machine}".encode()
+                    for node in range(grid.nodes)
+                ]
                 grid.mcomp("snapshot", "now")
                 newest = max(Disks(grid).files(), key=os.path.basename)
                 for machine in MACHINES:  # any machine may have taken the snapshot
@@ -158,14 +174,19 @@ class PowerCuts(unittest.TestCase):
                         shutil.copy(newest, grid.disk(machine, "snapshots"))
                 grid.cut_power(*MACHINES)
                 self.start(grid, *[machine for machine in MACHINES if machine != lost_machine])
-                wait_until(lambda: b"which does not answer: start it, or replace its machine" in grid.mcomp("recover", "--timeout", "1s", check=False).stdout)
+                wait_until(
+                    lambda: b"which does not answer: start it, or replace its machine"
+                    in grid.mcomp("recover", "--timeout", "1s", check=False).stdout
+                )
                 for node in range(grid.nodes):
-                    self.assertNotEqual(grid.mcomp("read", node * K, 8, "--timeout", "100ms", check=False).returncode, 0)
+                    self.assertNotEqual(
+                        grid.mcomp("read", node * K, 8, "--timeout", "100ms", check=False).returncode, 0
+                    )
                 for directory in ("snapshots", "state"):
                     shutil.rmtree(grid.disk(lost_machine, directory))
                 self.start(grid, lost_machine)
                 content = self.read_image(grid)
-                self.assertEqual([content[node * K:node * K + 7] for node in range(grid.nodes)], expected)
+                self.assertEqual([content[node * K : node * K + 7] for node in range(grid.nodes)], expected)
                 grid.wait_for_two_copies()
                 grid.start_snapshot_processes(*grid.all_processes())
 

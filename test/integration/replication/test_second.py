@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Failover between a node's two processes. When one dies, freezes or stops, the other continues with every acknowledged byte. See
-docs/internals/replication.md."""
+"""Failover between a node's two processes. When one dies, freezes or stops, the other continues with every acknowledged
+byte. See docs/internals/replication.md."""
+
 import contextlib
 import glob
 import os
@@ -45,7 +46,9 @@ class Refusals(unittest.TestCase):
     def test_options_that_conflict_with_second(self) -> None:
         with Pairs(start=False) as grid:
             self.assertEqual(grid.run("--second", "--downgrade").returncode, 2)
-            done = subprocess.run([program("mcompd"), "--config", grid.config, "--second"], capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [program("mcompd"), "--config", grid.config, "--second"], capture_output=True, text=True, check=False
+            )
             self.assertEqual(done.returncode, 2)
             self.assertIn("--node", done.stderr)
 
@@ -66,7 +69,8 @@ class Takeover(unittest.TestCase):
                 write_text(grid, 100 * turn, f"turn {turn}")
                 expected += f"turn {turn}".encode()
                 grid.wait_for_copies(0)
-                second = grid.serves(second=True)  # The sides alternate, unless a stall or a failback has switched them.
+                # The sides alternate, unless a stall or a failback has switched them.
+                second = grid.serves(second=True)
                 grid.lose(second=second)
                 self.assertEqual(b"".join(read(grid, 100 * i, 6) for i in range(turn + 1)), expected)
                 write_text(grid, 50, "the other one goes on")
@@ -81,7 +85,8 @@ class Takeover(unittest.TestCase):
             early.send("read", address=0, length=3)
             write_text(grid, 0, "new")
             grid.servers[0].kill(signal.SIGCONT)
-            with self.assertRaises((Closed, ConnectionError)):  # the other process is primary now, so the client must retry there
+            # the other process is primary now, so the client must retry there
+            with self.assertRaises((Closed, ConnectionError)):
                 while (response := early.receive())["status"] != "OK":
                     pass
                 self.fail(response)
@@ -101,8 +106,13 @@ class Takeover(unittest.TestCase):
     def test_rolling_restart_fails_no_request(self) -> None:
         """No request fails, including plain writes, which a client cannot retry if their outcome is unknown."""
         with Pairs(nodes=3) as grid:
+
             def hammer() -> subprocess.Popen:
-                return subprocess.Popen([program("hammer"), "torn", grid.config, "64", "256", "2", "2", "3000"], stderr=subprocess.PIPE, text=True)
+                return subprocess.Popen(
+                    [program("hammer"), "torn", grid.config, "64", "256", "2", "2", "3000"],
+                    stderr=subprocess.PIPE,
+                    text=True,
+                )
 
             load = hammer()
 
@@ -138,6 +148,7 @@ class Takeover(unittest.TestCase):
 
             def may_write() -> bool:
                 return subprocess.run(command, env=environment, capture_output=True, check=False).returncode == 0
+
             grid.write_config(**{'user "eve"': 'read = "all"  write = "all"'})
             grid.servers[1].kill(signal.SIGHUP)
             grid.seconds[1].kill(signal.SIGHUP)
@@ -162,7 +173,10 @@ class Takeover(unittest.TestCase):
 
     def test_slow_link_does_not_drop_the_backup(self) -> None:
         """Sending a single record takes longer than the timeout for an unresponsive backup."""
-        with Pairs(nodes=1, segment_size="32MiB", server="max_message = 32MiB") as grid, Connection(grid.port(), timeout_s=PATIENCE_S) as client:
+        with (
+            Pairs(nodes=1, segment_size="32MiB", server="max_message = 32MiB") as grid,
+            Connection(grid.port(), timeout_s=PATIENCE_S) as client,
+        ):
             grid.cables[0].each_s = 0.008  # 4 s for the whole write
 
             def is_written_without_resync() -> bool:
@@ -247,7 +261,8 @@ class NewCouncil(unittest.TestCase):
             shutil.rmtree(path)
 
     def test_newer_copy_wins(self) -> None:
-        """Node 1 was last served by its second process, the others by their home processes. One second process also loses its memory."""
+        """Node 1 was last served by its second process, the others by their home processes. One second process also
+        loses its memory."""
         with Pairs(nodes=3) as grid:
             for node in range(3):
                 write_text(grid, node * K, "old")
@@ -265,14 +280,18 @@ class NewCouncil(unittest.TestCase):
             for node in range(3):
                 grid.servers[node] = grid.launch(node)
             for node in range(3):
-                wait_until(lambda node=node: "start that, or a new one" in grid.status(node).get("copy_text", ""), what=f"home process {node} to wait")
+                wait_until(
+                    lambda node=node: "start that, or a new one" in grid.status(node).get("copy_text", ""),
+                    what=f"home process {node} to wait",
+                )
             grid.start_second()
             grid.wait_for_copies()
             self.assertEqual([read(grid, node * K, 3) for node in range(3)], [b"new"] * 3)
             grid.assert_copies_are_equal()
 
     def test_running_processes_join_the_new_council(self) -> None:
-        """Second processes keep their memory, roles and rows from the old council, while all voters lose their directories."""
+        """Second processes keep their memory, roles and rows from the old council, while all voters lose their
+        directories."""
         with Pairs(nodes=3) as grid:
             for node in range(3):
                 write_text(grid, node * K, "old")
@@ -308,17 +327,30 @@ class Backup(unittest.TestCase):
                     with contextlib.suppress(Closed, Malformed, OSError):
                         stack.enter_context(Connection(port, hello=False)).call("status")
             grid.kill(2)
-            wait_until(lambda: grid.serves(2, second=True) or "serving node 2" in grid.seconds[2].log(), what="the second process to take over")
+            wait_until(
+                lambda: grid.serves(2, second=True) or "serving node 2" in grid.seconds[2].log(),
+                what="the second process to take over",
+            )
             grid.start(2)
             wait_until(lambda: "keeps a copy" in grid.servers[2].log(), what="the home process to be heard")
 
     def test_records_from_the_wrong_sender_are_refused(self) -> None:
         with Pairs(nodes=3) as grid, Connection(grid.second_port(), hello=False) as stranger:
             sender = {"grid": grid.name, "node": 0, "nodes": 3, "segment_size": K}
-            for wrong in ({}, {"sender": {**sender, "node": 1}}, {"sender": {**sender, "grid": "other"}}, {"sender": {**sender, "second": True}},
-                          {"sender": sender, "reign": 5}, {"sender": sender}):
+            for wrong in (
+                {},
+                {"sender": {**sender, "node": 1}},
+                {"sender": {**sender, "grid": "other"}},
+                {"sender": {**sender, "second": True}},
+                {"sender": sender, "reign": 5},
+                {"sender": sender},
+            ):
                 response = stranger.call("records", first=0, records=bytes(64), **{"reign": 7, **wrong})
-                self.assertIn(response["status"], ("FAILED_PRECONDITION", "INVALID_ARGUMENT", "DATA_LOSS", "PERMISSION_DENIED"), wrong)
+                self.assertIn(
+                    response["status"],
+                    ("FAILED_PRECONDITION", "INVALID_ARGUMENT", "DATA_LOSS", "PERMISSION_DENIED"),
+                    wrong,
+                )
             write_text(grid, 0, "hello")
             grid.assert_copies_are_equal()
 
@@ -338,7 +370,8 @@ class Backup(unittest.TestCase):
             grid.assert_copies_are_equal()
 
     def test_watchdog_is_extended_while_memory_is_allocated(self) -> None:
-        """Allocating a large segment takes longer than any watchdog timeout, and happens after the process has reported READY."""
+        """Allocating a large segment takes longer than any watchdog timeout, and happens after the process has reported
+        READY."""
         usec = str(4 * PATIENCE_S * 10**6)
         with Pairs(environment={"WATCHDOG_USEC": usec}) as grid:
             for process in (grid.servers[0], grid.seconds[0]):

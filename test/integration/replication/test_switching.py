@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""`mcomp copies`: switching a grid with data to two copies and back, and reporting the progress of a resync. See docs/run/two-copies.md."""
+"""`mcomp copies`: switching a grid with data to two copies and back, and reporting the progress of a resync. See
+docs/run/two-copies.md."""
+
 import contextlib
 import json
 import os
@@ -23,7 +25,9 @@ K = 1 << 20
 
 class Switching(unittest.TestCase):
     def try_mcomp(self, grid: Pairs, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([program("mcomp"), "--config", grid.config, *arguments], capture_output=True, text=True, check=False)
+        return subprocess.run(
+            [program("mcomp"), "--config", grid.config, *arguments], capture_output=True, text=True, check=False
+        )
 
     def read(self, grid: Pairs, address: int, length: int) -> bytes:
         return grid.mcomp("read", address, length, "--raw").stdout
@@ -35,7 +39,11 @@ class Switching(unittest.TestCase):
 
     def roles(self, grid: Pairs) -> dict[str, str]:
         """Returns the role of each process of node 1."""
-        return {process["process"]: process["role"] for process in json.loads(self.try_mcomp(grid, "--json", "copies").stdout) if process["node"] == 1}
+        return {
+            process["process"]: process["role"]
+            for process in json.loads(self.try_mcomp(grid, "--json", "copies").stdout)
+            if process["node"] == 1
+        }
 
     def restart_with(self, grid: Pairs, copies: int) -> None:
         """Restarts the home processes one after another with this number of copies."""
@@ -72,13 +80,18 @@ class Switching(unittest.TestCase):
                     assert_answered(refused.stderr)
                 self.assertEqual(refused.returncode, 1)
                 self.assertIn("check that 'mcompd --node 1' runs", refused.stderr)
+
             with_timeout_option(self, check_refusal)
             super(Pairs, grid).start(1)
             self.assertEqual(self.try_mcomp(grid, "copies", "1").returncode, 0)
             self.assertEqual(self.roles(grid), {"home": "primary", "second": "waiting"})
             grid.kill_second(1)
             grid.start_second(1)
-            self.assertEqual(self.roles(grid), {"home": "primary", "second": "waiting"}, "it is filled again, though nobody has asked for that")
+            self.assertEqual(
+                self.roles(grid),
+                {"home": "primary", "second": "waiting"},
+                "it is filled again, though nobody has asked for that",
+            )
             grid.mcomp("write", K + 15, "--text", "after")
 
             self.restart_with(grid, 1)
@@ -87,9 +100,13 @@ class Switching(unittest.TestCase):
             if not sanitized():
                 with Client(grid) as client:
                     self.assertEqual(client.read(K, 6), b"before")
-                    self.assertTrue(client.is_local(1), "without a second copy, clients on this machine read the memory itself")
+                    self.assertTrue(
+                        client.is_local(1), "without a second copy, clients on this machine read the memory itself"
+                    )
             self.assertEqual(self.segment_id(grid), memory, "clients that ask for the same memory are refused")
-            self.assertEqual(self.try_mcomp(grid, "copies", "1").returncode, 0, "there is nothing left to do, and that is no failure")
+            self.assertEqual(
+                self.try_mcomp(grid, "copies", "1").returncode, 0, "there is nothing left to do, and that is no failure"
+            )
 
     def test_other_numbers_are_refused(self) -> None:
         with Pairs(start=False) as grid:
@@ -132,7 +149,11 @@ class Progress(unittest.TestCase):
     SIZE = 32 * K  # more than the buffers of a slow link can hold
 
     def test_resync_progress_is_reported(self) -> None:
-        with contextlib.closing(Port()) as port, Pairs(nodes=1, segment_size=str(self.SIZE), arguments=(f"--metrics-port={port.number}",)) as grid:
+        with (
+            contextlib.closing(Port()) as port,
+            Pairs(nodes=1, segment_size=str(self.SIZE), arguments=(f"--metrics-port={port.number}",)) as grid,
+        ):
+
             def output(*arguments: str) -> str:
                 return grid.mcomp(*arguments).stdout.decode()
 
@@ -148,7 +169,9 @@ class Progress(unittest.TestCase):
             grid.cables[0].each_s = 0.05  # a full resync would take 25 s
             grid.start_second()
             # On a slow machine, the resync may restart
-            wait_until(lambda: re.search(r" 1/2, [1-9]\d?% filled", output("status")), what="the first stripes to be sent")
+            wait_until(
+                lambda: re.search(r" 1/2, [1-9]\d?% filled", output("status")), what="the first stripes to be sent"
+            )
             status = json.loads(output("status", "--json"))[0]
             self.assertEqual((status["copies"], status["copy_role"]), (1, "primary"))
             self.assertTrue(0 < status["copy_filled"] < self.SIZE)

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""libmcomp as a user with names, through the command line: the requests that it sends to the directory's node, and names with colons."""
+"""libmcomp as a user with names, through the command line: the requests that it sends to the directory's node, and
+names with colons."""
+
 from __future__ import annotations
 
 import contextlib
@@ -25,7 +27,8 @@ USERS = {
 
 
 class LossyProxy(threading.Thread):
-    """Forwards TCP connections to a port. It closes one of them instead of forwarding a response, after `responses_left` others."""
+    """Forwards TCP connections to a port. It closes one of them instead of forwarding a response, after
+    `responses_left` others."""
 
     def __init__(self, port: int) -> None:
         super().__init__()
@@ -47,7 +50,9 @@ class LossyProxy(threading.Thread):
             one.close()
 
     def run(self) -> None:
-        while (ready := select.select([self.stop_reader, self.listener, *self.peers], [], [])[0][0]) is not self.stop_reader:
+        while (
+            ready := select.select([self.stop_reader, self.listener, *self.peers], [], [])[0][0]
+        ) is not self.stop_reader:
             if ready is self.listener:
                 client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.target))
                 self.peers |= {client: server, server: client}
@@ -81,7 +86,9 @@ class ClientCase(unittest.TestCase):
         return done.stderr.decode()
 
     def regions(self, user: str = "root") -> dict[str, dict]:
-        return {region["name"]: region for region in json.loads(self.run_as(user, "region", "list", "--json"))["regions"]}
+        return {
+            region["name"]: region for region in json.loads(self.run_as(user, "region", "list", "--json"))["regions"]
+        }
 
     def use_each_kind_of_data(self, user: str) -> None:
         self.run_as(user, "dict", "create", "shop:wide", "--nodes", "all")
@@ -91,11 +98,16 @@ class ClientCase(unittest.TestCase):
         self.run_as(user, "jobs", "put", "shop:mail", "hello")
         self.run_as(user, "log", "append", "shop:events", "hello")
         self.run_as(user, "lock", "shop:lock", "--", "true")
-        self.run_as(user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "64KiB")
+        self.run_as(
+            user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "64KiB"
+        )
         self.run_as(user, "region", "grow", "shop:grid", 128)
         self.run_as(user, "write", "shop:grid+120", "--text", "end")
         regions = self.regions(user)
-        self.assertLessEqual({"dict/shop:cart", "dict/shop:wide", "jobs/shop:mail", "log/shop:events", "shop:lock", "shop:grid"}, set(regions))
+        self.assertLessEqual(
+            {"dict/shop:cart", "dict/shop:wide", "jobs/shop:mail", "log/shop:events", "shop:lock", "shop:grid"},
+            set(regions),
+        )
         self.assertEqual((regions["shop:grid"]["shape"], regions["shop:grid"]["address"] % (64 << 10)), ([8, 2], 0))
         for name in regions:
             if not name.startswith("dict-"):
@@ -112,8 +124,16 @@ class Names(ClientCase):
         self.use_each_kind_of_data("shop")
 
     def test_a_hidden_name_is_not_reported_as_missing(self) -> None:
-        commands = (("read", "{}", 1), ("region", "grow", "{}", "1MiB"), ("region", "drop", "{}"), ("region", "create", "{}", 64), ("dict", "get", "{}", "k"),
-                    ("dict", "put", "{}", "k", "v"), ("lock", "{}", "--", "true"), ("lock", "{}+64", "--", "true"))
+        commands = (
+            ("read", "{}", 1),
+            ("region", "grow", "{}", "1MiB"),
+            ("region", "drop", "{}"),
+            ("region", "create", "{}", 64),
+            ("dict", "get", "{}", "k"),
+            ("dict", "put", "{}", "k", "v"),
+            ("lock", "{}", "--", "true"),
+            ("lock", "{}+64", "--", "true"),
+        )
 
         def errors() -> list[str]:
             return [self.error_of("shop", *(str(word).format("payroll") for word in command)) for command in commands]
@@ -142,15 +162,24 @@ class Names(ClientCase):
         self.assertIn("must create it first", self.error_of("reader", "dict", "put", "shop:none", "k", "v"))
         self.assertIn("in names (or in read_names", self.error_of("reader", "dict", "put", "prices", "k", "v"))
         before = self.regions()
-        for command in (("dict", "put", "shop:cart", "k", "v"), ("dict", "put", "shop:new", "k", "v"), ("region", "grow", "shop:notes", 8192),
-                        ("region", "drop", "shop:notes"), ("lock", "shop:lock", "--", "true")):
+        for command in (
+            ("dict", "put", "shop:cart", "k", "v"),
+            ("dict", "put", "shop:new", "k", "v"),
+            ("region", "grow", "shop:notes", 8192),
+            ("region", "drop", "shop:notes"),
+            ("lock", "shop:lock", "--", "true"),
+        ):
             self.assertIn("user reader may not", self.error_of("reader", *command))
         self.assertEqual(self.regions(), before)
 
     def test_a_quota_error_is_final(self) -> None:
         """If the client repeated the request, as it does for a busy node, these commands would never end."""
         self.run_as("small", "region", "create", "small:a", "32KiB")
-        for command in (("region", "create", "small:b", "48KiB"), ("region", "grow", "small:a", "128KiB"), ("dict", "put", "small:d", "k", "v")):
+        for command in (
+            ("region", "create", "small:b", "48KiB"),
+            ("region", "grow", "small:a", "128KiB"),
+            ("dict", "put", "small:d", "k", "v"),
+        ):
             self.assertRegex(self.error_of("small", "--timeout", 0, *command), "quota")
 
     def test_a_node_without_a_table_gives_the_cause_at_once(self) -> None:
@@ -164,21 +193,29 @@ class Names(ClientCase):
             shop.send("status")  # overtakes a read that waits for a fetch
             first, _ = shop.receive(), shop.receive()
             return first["message"] if first["id"] == read else ""
-        self.assertIn("node 1, which holds the region directory", wait_until(refusal_without_waiting, what="the first fetch to fail"))
+
+        self.assertIn(
+            "node 1, which holds the region directory",
+            wait_until(refusal_without_waiting, what="the first fetch to fail"),
+        )
         self.grid.restart(1)
         self.run_as("shop", "region", "create", "shop:new", 64, "--node", 0)
         self.run_as("shop", "write", "shop:new", "--text", "back")
 
     def test_a_dictionary_beyond_a_quota_leaves_no_part(self) -> None:
         self.grid.set_users({**USERS, "one": 'names = "one:*"  quota = "all"  max_names = 1'})
-        self.assertIn("needs 32 MiB more", self.error_of("shop", "dict", "create", "shop:wide", "32MiB", "--nodes", "all"))
+        self.assertIn(
+            "needs 32 MiB more", self.error_of("shop", "dict", "create", "shop:wide", "32MiB", "--nodes", "all")
+        )
         self.assertIn("`max_names`", self.error_of("one", "dict", "create", "one:wide", "--nodes", "all"))
         self.assertEqual(self.regions(), {})
         self.run_as("shop", "dict", "create", "shop:wide", "24MiB", "--nodes", "all")
 
     def test_an_incomplete_dictionary_can_be_completed(self) -> None:
         self.run_as("root", "region", "create", "filler", "16MiB", "--node", 0)
-        self.assertRegex(self.error_of("root", "dict", "create", "wide", "40MiB", "--nodes", "all"), "is incomplete.*dict/wide")
+        self.assertRegex(
+            self.error_of("root", "dict", "create", "wide", "40MiB", "--nodes", "all"), "is incomplete.*dict/wide"
+        )
         self.run_as("root", "region", "drop", "filler")
         self.run_as("root", "dict", "put", "wide", "k", "v")
 
@@ -208,8 +245,13 @@ class Names(ClientCase):
             lost = 0
             for arguments, length in steps:
                 proxy.responses_left = responses
-                done = subprocess.run([program("mcomp"), "-c", config, "--timeout", "0", "region", *map(str, arguments)], capture_output=True, check=False,
-                                      env=self.grid.environment_of("shop"), timeout=2 * PATIENCE_S)
+                done = subprocess.run(
+                    [program("mcomp"), "-c", config, "--timeout", "0", "region", *map(str, arguments)],
+                    capture_output=True,
+                    check=False,
+                    env=self.grid.environment_of("shop"),
+                    timeout=2 * PATIENCE_S,
+                )
                 self.assertEqual(done.returncode, 0, (responses, done))
                 lost += proxy.responses_left < 0
                 self.assertEqual(self.regions().get("shop:r", {}).get("length"), length)
@@ -236,15 +278,19 @@ class PreviousRelease(ClientCase):
             address = json.loads(self.run_as("root", "--json", "region", "create", "far", 4096, "--node", 0))["address"]
             self.run_as("root", "region", "grow", "far", 8192)
             self.run_as("root", "write", "far", "--text", "x")
-            dropped = self.grid.mcomp_as("root", "region", "drop", "far", check=False)  # fails if node 0 is slow to report its version
+            # fails if node 0 is slow to report its version
+            dropped = self.grid.mcomp_as("root", "region", "drop", "far", check=False)
             return dropped.returncode == 0 and self.grid.mcomp("read", address, 1, "--raw").stdout == b"\0"
+
         wait_until(use_and_drop, what="a complete drop")
 
     def test_an_old_client_uses_the_names_that_exist(self) -> None:
         old = releases.command_line("5ace7b0")
         self.grid = self.enterContext(NamesGrid(USERS, nodes=2))
         self.run_as("shop", "dict", "put", "shop:cart", "apples", "3")
-        self.assertEqual(self.grid.mcomp_as("shop", "dict", "get", "shop.-cart", "apples", executable=old).stdout.strip(), b"3")
+        self.assertEqual(
+            self.grid.mcomp_as("shop", "dict", "get", "shop.-cart", "apples", executable=old).stdout.strip(), b"3"
+        )
 
 
 if __name__ == "__main__":

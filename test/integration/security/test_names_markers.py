@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Each user fills its data with its own marker, while regions are dropped, reused, migrated and restored, nodes are lost, and clients replay old addresses.
-No marker, and no name, may reach another user.
+"""Each user fills its data with its own marker, while regions are dropped, reused, migrated and restored, nodes are
+lost, and clients replay old addresses. No marker, and no name, may reach another user.
 
 MCOMP_TEST_ROUNDS sets how often each fault is injected, and MCOMP_TEST_SEED the users' choices."""
+
 import collections
 import contextlib
 import os
@@ -37,7 +38,9 @@ class ReplicatedNamesGrid(NamesGrid, ReplicatedGrid):
 
 def open_client(grid, user, timeout):
     files = grid.credentials(user)
-    return mcomp.Grid(grid.config, timeout=timeout, ca=files["MCOMP_CA"], cert=files["MCOMP_CERT"], key=files["MCOMP_KEY"])
+    return mcomp.Grid(
+        grid.config, timeout=timeout, ca=files["MCOMP_CA"], cert=files["MCOMP_CERT"], key=files["MCOMP_KEY"]
+    )
 
 
 def marker(user):
@@ -47,7 +50,11 @@ def marker(user):
 def find_strangers(user, data):
     """Returns the other users whose marker or names occur in the data."""
     data = data if isinstance(data, bytes) else repr(data).encode().replace(b"\\'", b"'")
-    return [other for other in USERS if other != user and any(text.encode() in data for text in (marker(other), f"{other}:data", f"{other}.-data"))]
+    return [
+        other
+        for other in USERS
+        if other != user and any(text.encode() in data for text in (marker(other), f"{other}:data", f"{other}.-data"))
+    ]
 
 
 class History:
@@ -133,13 +140,17 @@ class Application(Actor):
         self.history.record_region(self.user, region.info)
         before = region.read()
         text = marker(self.user).encode()
-        region.write(0, (text * (len(before) // len(text) + 1))[:len(before)])
+        region.write(0, (text * (len(before) // len(text) + 1))[: len(before)])
         return before
 
     def fill_region(self):
         name = self.choose_name("region", 5)
         try:
-            return self.fill(self.client.create_region(name, self.random.choice((64, PAGE, 5 * PAGE + 100, 48 * PAGE)), node=self.random.randrange(NODES)))
+            return self.fill(
+                self.client.create_region(
+                    name, self.random.choice((64, PAGE, 5 * PAGE + 100, 48 * PAGE)), node=self.random.randrange(NODES)
+                )
+            )
         except mcomp.AlreadyExists:
             return self.fill(self.client.region(name))
 
@@ -162,7 +173,11 @@ class Application(Actor):
 
     def drop(self):
         """Drops a region. Structures are mostly spared, so that they get the time to outgrow theirs."""
-        names = [info.name for info in self.client.regions() if not info.name.startswith("dict-") and ("/" not in info.name or self.random.random() < 0.05)]
+        names = [
+            info.name
+            for info in self.client.regions()
+            if not info.name.startswith("dict-") and ("/" not in info.name or self.random.random() < 0.05)
+        ]
         if names:
             self.client.drop_region(self.random.choice(names))
 
@@ -202,13 +217,21 @@ class Replayer(Actor):
 
     def connect(self, node):
         if node not in self.connections:
-            address = self.grid.address(node, self.random.randrange(2)) if isinstance(self.grid, ReplicatedNamesGrid) else self.grid.port(node)
-            self.connections[node] = Connection(address, timeout_s=CALL_S, tls=True, environment=self.grid.credentials(self.user))
+            address = (
+                self.grid.address(node, self.random.randrange(2))
+                if isinstance(self.grid, ReplicatedNamesGrid)
+                else self.grid.port(node)
+            )
+            self.connections[node] = Connection(
+                address, timeout_s=CALL_S, tls=True, environment=self.grid.credentials(self.user)
+            )
         return self.connections[node]
 
     def replay(self, connection, address):
         read = {"address": address, "length": PAGE}
-        response = connection.call("read", **read) if self.random.random() < 0.7 else connection.call("multi", reads=[read])
+        response = (
+            connection.call("read", **read) if self.random.random() < 0.7 else connection.call("multi", reads=[read])
+        )
         self.history.check(self.user, response, f"a replayed read of {address:#x}")
         self.history.count(f"replay {response['status']}")
         self.history.count(self.name)
@@ -231,21 +254,30 @@ class MarkerTestCase(unittest.TestCase):
         """Waits until each event has happened `count` more times."""
         before = self.history.counts.copy()
         try:
-            wait_until(lambda: self.history.failures or all(self.history.counts[event] >= before[event] + count for event in events), what=str(events))
+            wait_until(
+                lambda: self.history.failures
+                or all(self.history.counts[event] >= before[event] + count for event in events),
+                what=str(events),
+            )
         except AssertionError as error:
-            self.fail(f"{error}; {self.history.counts - before}; last errors: {[(actor.name, actor.last_error) for actor in self.actors]}")
+            self.fail(
+                f"{error}; {self.history.counts - before}; last errors: {[(actor.name, actor.last_error) for actor in self.actors]}"
+            )
         self.assertEqual(self.history.failures, [])
 
     def work(self):
         """Lets all users work until memory has passed from one to another."""
-        self.wait_for(*(actor.name for actor in self.actors), "reuse", "replay OK", "replay PERMISSION_DENIED", count=12)
+        self.wait_for(
+            *(actor.name for actor in self.actors), "reuse", "replay OK", "replay PERMISSION_DENIED", count=12
+        )
 
     def audit(self):
         """Each user reads all that it can get by name. Unlike a replay, this cannot miss a page."""
         for user in USERS:
             with open_client(self.grid, user, PATIENCE_S) as client:
                 for info in client.regions():
-                    with contextlib.suppress(mcomp.PermissionDenied, mcomp.NotFound):  # it has just moved or been dropped
+                    # it has just moved or been dropped
+                    with contextlib.suppress(mcomp.PermissionDenied, mcomp.NotFound):
                         self.history.check(user, client.read(info.address, info.length), f"region {info.name}")
         self.assertEqual(self.history.failures, [])
 
@@ -286,7 +318,13 @@ class OneCopy(MarkerTestCase):
 
     def test_no_marker_reaches_another_user(self):
         self.start(NamesGrid(users=SECTIONS, nodes=NODES, segment_size=K, migration="full", snapd=True))
-        self.run_faults(self.restore, self.lose_data_node, self.lose_directory_node, self.restart_directory_node, self.empty_directory_node)
+        self.run_faults(
+            self.restore,
+            self.lose_data_node,
+            self.lose_directory_node,
+            self.restart_directory_node,
+            self.empty_directory_node,
+        )
 
 
 class TwoCopies(MarkerTestCase):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Quotas and rights by name while structures grow, move and split."""
+
 import itertools
 import random
 import struct
@@ -16,10 +17,14 @@ KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 64 * KIB
 VALUE = bytes(range(250)) * 12
 OTHER = 'names = "other:*"  quota = "8MiB"'
-NEEDS_AT, RANGE_AT, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT = 12, 24, 32, 36, 40, 44, 48  # fields of a structure's header
+# fields of a structure's header
+NEEDS_AT, RANGE_AT, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT = 12, 24, 32, 36, 40, 44, 48
 NEEDS_RANGE, FOREIGN_KEYS = 4, 2
-STEPS = (("dict", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}), ("jobs", {"job_put": {"value": {"data": VALUE}}}),
-         ("log", {"log_append": {"value": {"data": VALUE}}}))
+STEPS = (
+    ("dict", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}),
+    ("jobs", {"job_put": {"value": {"data": VALUE}}}),
+    ("log", {"log_append": {"value": {"data": VALUE}}}),
+)
 
 
 def users(quota, more=""):
@@ -42,9 +47,12 @@ class Case(unittest.TestCase):
 
 class Quotas(Case):
     def fill(self, put, first=0):
-        """Calls put(number) until the quota refuses it, while another user works. Returns the number that was refused."""
+        """Calls put(number) until the quota refuses it, while another user works. Returns the number that was
+        refused."""
         other = self.open_as("other").dict("other:counts")
-        with self.assertRaisesRegex(mcomp.ResourceExhausted, r"user shop uses .* of its quota of .*raise `quota`") as refused:
+        with self.assertRaisesRegex(
+            mcomp.ResourceExhausted, r"user shop uses .* of its quota of .*raise `quota`"
+        ) as refused:
             for number in itertools.count(first):
                 put(number)
                 if number % 100 == 0:
@@ -78,6 +86,7 @@ class Quotas(Case):
                     root.create_region(f"fence{number}", 8, at=info.end)
                 except mcomp.AlreadyExists:
                     pass
+
         count = self.fill(put)
         self.assertGreater(len(fenced), 2)
         self.check_full(shop, 7 * MIB, count, 60)
@@ -86,7 +95,10 @@ class Quotas(Case):
             now = shop.region("dict/shop:cart").info
             vacated = [address for address in fenced if address not in range(now.address, now.end)]
             self.assertTrue(vacated)
-            wait_until(lambda: all(raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED" for at in vacated), what="the old rights to end")
+            wait_until(
+                lambda: all(raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED" for at in vacated),
+                what="the old rights to end",
+            )
         refused = self.grid.mcomp_as("shop", "dict", "put", "shop:cart", str(count), VALUE.hex()[:3900], check=False)
         self.assertRegex(refused.stderr.decode(), "user shop uses .* of its quota of 7 ?MiB")
 
@@ -114,7 +126,8 @@ class Quotas(Case):
         shop = self.start(users("3MiB"))
         shop.create_region("shop:spare", 256 * KIB)
         cart, count = self.fill_dictionary(shop, 3 * MIB, 45)
-        for change in lambda: shop.drop_region("shop:spare"), lambda: self.grid.set_users(users("3328KiB")):  # less than clients ask for
+        # less than clients ask for
+        for change in lambda: shop.drop_region("shop:spare"), lambda: self.grid.set_users(users("3328KiB")):
             change()
             cart.put(str(count), VALUE)
             count = self.fill(lambda number: cart.put(str(number), VALUE), count)
@@ -126,7 +139,9 @@ class Quotas(Case):
         shop.log("shop:events", MIB).append("first")
         for number, (client, length) in enumerate(((shop, 4 * MIB), (root, 6 * MIB))):
             root.create_region(f"fence{number}", 8, at=shop.region("log/shop:events").info.end)
-            self.assertRaisesRegex(mcomp.ResourceExhausted, "user partner .*`quota`", shop.grow_region, "log/shop:events", 5 * MIB)
+            self.assertRaisesRegex(
+                mcomp.ResourceExhausted, "user partner .*`quota`", shop.grow_region, "log/shop:events", 5 * MIB
+            )
             self.assertEqual(len(client.grow_region("log/shop:events", length)), length)
         self.assertEqual([entry.data for entry in shop.log("shop:events").read(wait=0)], ["first"])
 
@@ -148,7 +163,9 @@ class ForgedHeaders(Case):
         disguised = eve.dict("xother:cart")
         disguised._entries.region = "log/xother:cart"  # "log/x" is as long as "dict/"
         disguised.put_many({str(number): VALUE for number in range(2000)})
-        self.assertEqual([info.name for info in self.open_as("root").regions() if "cart" in info.name], ["log/xother:cart"])
+        self.assertEqual(
+            [info.name for info in self.open_as("root").regions() if "cart" in info.name], ["log/xother:cart"]
+        )
 
     def test_compaction_stays_in_the_region(self):
         shop = self.start({"shop": 'names = "shop:*"  read_names = "prices"  quota = "16MiB"'})
@@ -167,7 +184,10 @@ class ForgedHeaders(Case):
             struct.pack_into("<Q", header, FIRST_AT, first)
             region.write(0, header)
             with self.grid.connect_as("shop") as raw:
-                self.assertIn("open_part", raw.call("open_part", part={"address": region.info.address, "length": length}))
+                self.assertIn(
+                    "open_part", raw.call("open_part", part={"address": region.info.address, "length": length})
+                )
+
         split_off(front, prices.read(0, 64), 2 * BLOCK, BLOCK + MIB)
         for _ in range(2):  # then the node has looked at all its parts at least once
             split_off(own, own.read(0, 64), BLOCK, MIB)
@@ -177,8 +197,29 @@ class ForgedHeaders(Case):
     def test_steps_and_copies_stay_in_the_region(self):
         shop = self.start(users("all"), migration="full", segment_size="16MiB")
         root, rng, marker = self.open_as("root"), random.Random(45), b"payroll!" * (BLOCK // 8)
-        numbers = [0, 1, 2, 14, 15, 16, 17, 1024, 1 << 14, 1 << 18, 1 << 31, (1 << 32) - 1, 4096, BLOCK + 4096, MIB - BLOCK, MIB, 2 * MIB]
-        fences = [root.create_region(f"fence{number}", BLOCK, at=at) for number, at in enumerate((0, MIB + BLOCK, 3 * MIB))]  # around source and target
+        numbers = [
+            0,
+            1,
+            2,
+            14,
+            15,
+            16,
+            17,
+            1024,
+            1 << 14,
+            1 << 18,
+            1 << 31,
+            (1 << 32) - 1,
+            4096,
+            BLOCK + 4096,
+            MIB - BLOCK,
+            MIB,
+            2 * MIB,
+        ]
+        # around source and target
+        fences = [
+            root.create_region(f"fence{number}", BLOCK, at=at) for number, at in enumerate((0, MIB + BLOCK, 3 * MIB))
+        ]
         for fence in fences:
             fence.write(0, marker)
         raw = self.enterContext(self.grid.connect_as("shop"))
@@ -191,11 +232,28 @@ class ForgedHeaders(Case):
             part["id"] = raw.call("open_part", part=part, **{kind: {}})["open_part"]["id"]
             raw.call("execute_steps", items={"steps": [{"part": part, **step}]})
             for _ in range(rng.randint(1, 2)):
-                at = rng.choice((NEEDS_AT, RANGE_AT + 4, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT, FIRST_AT + 4, 4096, BLOCK + 4 * rng.randrange(8)))
-                region.write(at, struct.pack("<I", rng.choice(numbers)) * (8192 if at == 4096 else 1))  # at 4096: the whole slot table
+                at = rng.choice(
+                    (
+                        NEEDS_AT,
+                        RANGE_AT + 4,
+                        OPTIONS_AT,
+                        SLOTS_AT,
+                        INITIAL_AT,
+                        USED_AT,
+                        FIRST_AT,
+                        FIRST_AT + 4,
+                        4096,
+                        BLOCK + 4 * rng.randrange(8),
+                    )
+                )
+                # at 4096: the whole slot table
+                region.write(at, struct.pack("<I", rng.choice(numbers)) * (8192 if at == 4096 else 1))
             responses = [raw.call("execute_steps", 2000, items={"steps": [{"part": part, **step}]})]
             responses += [raw.call(op, 2000, part=part) for op in ("dict_scan", "job_scan", "log_read")]
-            responses += [raw.call("open_part", 2000, part=part, count=True), raw.call("open_part", part=part, min_bytes=2 * MIB - 2 * BLOCK)]
+            responses += [
+                raw.call("open_part", 2000, part=part, count=True),
+                raw.call("open_part", part=part, min_bytes=2 * MIB - 2 * BLOCK),
+            ]
             now = shop.region(name)
             moves += now.info.address != region.info.address
             self.assertNotIn("payroll!", repr(responses))

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Some nodes of a grid with rights by name are recovered. Each user fills its regions with its own marker, and no marker may reach the other user.
-test/unit/restore checks the same rules in many more histories."""
+"""Some nodes of a grid with rights by name are recovered. Each user fills its regions with its own marker, and no
+marker may reach the other user. test/unit/restore checks the same rules in many more histories."""
+
 import json
 import os
 import unittest
@@ -18,7 +19,9 @@ K = 8 << 20
 DIRECTORY_NODE = 1
 USERS = {"shop": 'names = "shop:*"  quota = "6MiB"', "pay": 'names = "pay:*"  quota = "6MiB"'}
 MARKERS = {"shop": b"<shop's>", "pay": b"<pay's!>"}
-WAITS_FOR_A_TIMEOUT = unittest.skipIf(case.scale(10) < 10, "waits for a node's timeout of 20 s, so it runs only at full scale")
+WAITS_FOR_A_TIMEOUT = unittest.skipIf(
+    case.scale(10) < 10, "waits for a node's timeout of 20 s, so it runs only at full scale"
+)
 
 
 def owner(name):
@@ -39,7 +42,10 @@ class RecoveryTestCase(unittest.TestCase):
         self.grid = self.enterContext(kind(USERS, nodes=2, segment_size=K, snapd=snapd, **options))
 
     def regions(self):
-        return {region["name"]: region for region in json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]}
+        return {
+            region["name"]: region
+            for region in json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]
+        }
 
     def create(self, name, length, node=0):
         """Lets the region's owner create it and fill it with its marker. Returns its address."""
@@ -91,14 +97,22 @@ class DataNode(RecoveryTestCase):
         self.drop("pay:dropped")
         self.grid.mcomp_as("shop", "region", "grow", "shop:grows", 128 * KIB)
         for name, length in (("shop:new", 64 * KIB), ("shop:lock", 64)):
-            self.assertIn(self.create(name, length), range(address, address + 512 * KIB), "the memory is not reused, so the test shows nothing")
+            self.assertIn(
+                self.create(name, length),
+                range(address, address + 512 * KIB),
+                "the memory is not reused, so the test shows nothing",
+            )
         self.lose(0)
         self.assertEqual(self.recover(), "")
         self.assertEqual(self.read("shop:grows"), self.marked("shop:grows", 64 * KIB) + bytes(64 * KIB))
         self.assertEqual(self.read("shop:new") + self.read("shop:lock"), bytes(64 * KIB + 64))
         self.assertEqual(self.read("pay:stays"), self.marked("pay:stays", 64 * KIB))
         self.assertEqual(self.grid.mcomp_as("shop", "dict", "get", "shop:cart", "apples").stdout.strip(), b"3")
-        self.assertEqual(self.grid.mcomp("read", 0, K).stdout.count(MARKERS["pay"]), 64 * KIB // 8, "the dropped region's bytes are back")
+        self.assertEqual(
+            self.grid.mcomp("read", 0, K).stdout.count(MARKERS["pay"]),
+            64 * KIB // 8,
+            "the dropped region's bytes are back",
+        )
 
     @WAITS_FOR_A_TIMEOUT
     def test_it_waits_for_the_directory_even_without_migration(self):
@@ -127,7 +141,9 @@ class DataNode(RecoveryTestCase):
         self.assertEqual(self.grid.run("--salvage-journal").returncode, 0)
         self.grid.start(0)
         done = self.grid.mcomp("recover", "--yes", "journal", check=False)
-        self.assertIn("the salvaged journal may have one user's data where another user has a region now", done.stderr.decode())
+        self.assertIn(
+            "the salvaged journal may have one user's data where another user has a region now", done.stderr.decode()
+        )
         self.recover("empty")
         self.assertEqual(self.read("shop:new"), bytes(4 * KIB))
 
@@ -169,7 +185,11 @@ class DirectoryNode(RecoveryTestCase):
         self.grid.mcomp_as("shop", "region", "create", host, "1MiB", "--node", 0, "--align", 64 * KIB)
         entries = self.grid.mcomp("read", 2 * K - 8 * KIB, 4 * KIB).stdout
         start = entries.index(host.replace(":", ".-").encode()) - 80
-        page[1024:1280] = entries[start:start + 80] + name.replace(":", ".-").encode().ljust(64, b"\0") + entries[start + 144:start + 256]
+        page[1024:1280] = (
+            entries[start : start + 80]
+            + name.replace(":", ".-").encode().ljust(64, b"\0")
+            + entries[start + 144 : start + 256]
+        )
         self.grid.mcomp_as("shop", "write", host, stdin=bytes(page))
 
     def lose_directory_and_table(self):
@@ -191,8 +211,13 @@ class DirectoryNode(RecoveryTestCase):
         self.grid.mcomp_as("shop", "dict", "put", "shop:cart", "apples", "3")
         self.grid.mcomp_as("shop", "region", "grow", "dict/shop:cart", "2MiB")  # writes the entry copy
         self.lose_directory_and_table()
-        self.assertRegex(self.explanation(), "warning: node 0 cannot report its regions.*\nAfter 'empty', the regions of such a node lose their names")
-        self.assertRegex(self.recover("empty"), "node 0 could not report its regions.*lost their names.*1 region is suspect")
+        self.assertRegex(
+            self.explanation(),
+            "warning: node 0 cannot report its regions.*\nAfter 'empty', the regions of such a node lose their names",
+        )
+        self.assertRegex(
+            self.recover("empty"), "node 0 could not report its regions.*lost their names.*1 region is suspect"
+        )
         self.assertEqual({name: region["suspect"] for name, region in self.regions().items()}, {"dict/shop:cart": True})
         self.grid.mcomp("region", "trust", "dict/shop:cart")
         self.assertEqual(self.grid.mcomp_as("shop", "dict", "get", "shop:cart", "apples").stdout.strip(), b"3")
@@ -205,19 +230,30 @@ class DirectoryNode(RecoveryTestCase):
         address = self.reuse_after_snapshot()
         self.lose_directory_and_table()
         self.assertRegex(self.recover(), "node 0 could not report its regions.*2 regions are suspect")
-        self.assertEqual({name: region["suspect"] for name, region in self.regions().items()}, {"shop:old": True, "shop:stays": True, "shop:restored": False})
+        self.assertEqual(
+            {name: region["suspect"] for name, region in self.regions().items()},
+            {"shop:old": True, "shop:stays": True, "shop:restored": False},
+        )
         self.assertIn("mcomp region trust NAME", self.grid.mcomp("region", "list").stderr.decode())
         self.assertIn("mcomp region trust shop:old", self.assert_denied("shop", "read", "shop:old", 8))
         self.assert_denied("shop", "read", address, 8)
         self.assertIn("ask an administrator", self.assert_denied("shop", "region", "trust", "shop:old"))
-        self.assertRegex(self.grid.mcomp_as("shop", "region", "list").stdout.decode(), r"(?m)^shop:old .* SUSPECT .* none$")
+        self.assertRegex(
+            self.grid.mcomp_as("shop", "region", "list").stdout.decode(), r"(?m)^shop:old .* SUSPECT .* none$"
+        )
         self.assert_denied("shop", "region", "drop", "shop:old")
         self.assertEqual(self.read("shop:restored"), self.marked("shop:restored", 64 * KIB))
 
-        self.assertEqual(json.loads(self.grid.mcomp("--json", "region", "trust", "shop:stays").stdout), {"trusted": "shop:stays", "was_suspect": True})
+        self.assertEqual(
+            json.loads(self.grid.mcomp("--json", "region", "trust", "shop:stays").stdout),
+            {"trusted": "shop:stays", "was_suspect": True},
+        )
         self.assertEqual(self.read("shop:stays"), self.marked("shop:stays", 64 * KIB))
 
-        self.assertIn("run 'mcomp region drop shop:old' first", self.assert_denied("root", "snapshot", "restore", "--yes", "newest", "shop:old"))
+        self.assertIn(
+            "run 'mcomp region drop shop:old' first",
+            self.assert_denied("root", "snapshot", "restore", "--yes", "newest", "shop:old"),
+        )
         self.grid.mcomp("region", "drop", "shop:old")
         self.grid.mcomp("snapshot", "restore", "--yes", "newest", "shop:old")
         self.assertEqual(self.read("shop:old"), self.marked("shop:old", 64 * KIB))
@@ -248,7 +284,11 @@ class RestoreByName(RecoveryTestCase):
         self.assertEqual(self.read("pay:new"), self.marked("pay:new", 64 * KIB))
 
     def test_without_patterns_a_user_with_ranges_restores_into_them(self):
-        self.grid = self.enterContext(NamesGrid({"app": f'read = "all"  write = "{K}..{2 * K}"  snapshots = true'}, nodes=2, segment_size=K, snapd=True))
+        self.grid = self.enterContext(
+            NamesGrid(
+                {"app": f'read = "all"  write = "{K}..{2 * K}"  snapshots = true'}, nodes=2, segment_size=K, snapd=True
+            )
+        )
         self.grid.mcomp_as("app", "dict", "put", "cart", "apples", "3")
         self.snapshot()
         self.grid.mcomp_as("app", "region", "drop", "dict/cart")
@@ -263,22 +303,30 @@ class RestoreByAddress(RecoveryTestCase):
 
     def test_range_is_refused_where_the_owner_has_changed(self):
         self.open_grid()
-        grown, reused, stays, freed = (self.create(name, 64 * KIB) for name in ("shop:grows", "pay:old", "pay:stays", "pay:freed"))
+        grown, reused, stays, freed = (
+            self.create(name, 64 * KIB) for name in ("shop:grows", "pay:old", "pay:stays", "pay:freed")
+        )
         self.snapshot()
         self.drop("pay:old")
         self.grid.mcomp_as("shop", "region", "grow", "shop:grows", 96 * KIB)
-        self.assertEqual((grown + 64 * KIB, self.create("shop:new", 32 * KIB)), (reused, reused + 32 * KIB), "the memory is not reused")
+        self.assertEqual(
+            (grown + 64 * KIB, self.create("shop:new", 32 * KIB)),
+            (reused, reused + 32 * KIB),
+            "the memory is not reused",
+        )
         self.drop("pay:freed")
         self.assert_refused(reused + 32 * KIB, 8, "overlaps region shop:new, which did not have those bytes")
         self.assert_refused(grown, 64 * KIB + 1, "overlaps region shop:grows, which did not have those bytes")
         self.assert_refused(freed, 8, "overlaps region pay:freed, which no longer has those bytes")
         self.assert_refused(2 * K - 8 * KIB, 4 * KIB, "includes the region directory")
-        self.assertEqual(self.grid.mcomp("read", 0, K).stdout.count(MARKERS["pay"]), 64 * KIB // 8, "a refused restore has written")
+        self.assertEqual(
+            self.grid.mcomp("read", 0, K).stdout.count(MARKERS["pay"]), 64 * KIB // 8, "a refused restore has written"
+        )
 
         for name, address in (("pay:stays", stays), ("shop:grows", grown)):
             self.grid.mcomp("write", address, "--text", "a mistake")
             self.grid.mcomp("snapshot", "restore", "--yes", "newest", address, 64 * KIB)
-            self.assertEqual(self.read(name)[:64 * KIB], self.marked(name, 64 * KIB))
+            self.assertEqual(self.read(name)[: 64 * KIB], self.marked(name, 64 * KIB))
         self.grid.mcomp("snapshot", "restore", "--yes", "newest", K // 2, 64 * KIB)
 
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The directory's node creates, grows and drops regions for users: who may, where the regions go, quotas, and what happens under load and failures."""
+"""The directory's node creates, grows and drops regions for users: who may, where the regions go, quotas, and what
+happens under load and failures."""
+
 import itertools
 import json
 import pathlib
@@ -41,7 +43,9 @@ class Region:
     """A directory entry."""
 
     def __init__(self, entry, slot):
-        self.id, self.state, self.flags, self.address, self.length, self.alignment, self.created_ns, name = struct.unpack_from("<QIIQQQQ32x64s", entry)
+        self.id, self.state, self.flags, self.address, self.length, self.alignment, self.created_ns, name = (
+            struct.unpack_from("<QIIQQQQ32x64s", entry)
+        )
         self.name = name.rstrip(b"\0").decode().replace(".-", ":")
         self.key = {"name": self.name, "id": self.id, "created_ns": self.created_ns}
         self.end = self.address + self.length
@@ -54,18 +58,26 @@ def creation(name, length=PAGE, **fields):
 
 def call(connection, operation, **fields):
     """Repeats a request after UNAVAILABLE, as clients do."""
-    return wait_until(lambda: (response := connection.call(operation, **fields))["status"] != "UNAVAILABLE" and response, what=f"{operation} to be served")
+    return wait_until(
+        lambda: (response := connection.call(operation, **fields))["status"] != "UNAVAILABLE" and response,
+        what=f"{operation} to be served",
+    )
 
 
 def call_at_once(requests):
-    """Sends (connection, fields of CreateRegion) before it reads any response. Returns the responses in the same order."""
+    """Sends (connection, fields of CreateRegion) before it reads any response. Returns the responses in the same
+    order."""
     numbers = [connection.send("create_region", **fields) for connection, fields in requests]
     responses = {}
     for connection, _ in requests:
         response = connection.receive()
         responses[connection, response["id"]] = response
-    return [responses[connection, number] if responses[connection, number]["status"] != "UNAVAILABLE" else call(connection, "create_region", **fields)
-            for number, (connection, fields) in zip(numbers, requests)]
+    return [
+        responses[connection, number]
+        if responses[connection, number]["status"] != "UNAVAILABLE"
+        else call(connection, "create_region", **fields)
+        for number, (connection, fields) in zip(numbers, requests)
+    ]
 
 
 class RegionCase(unittest.TestCase):
@@ -104,21 +116,31 @@ class RegionCase(unittest.TestCase):
         return call(self.user(user), "drop_region", region=region.key)
 
     def read(self, address, length):
-        return self.expect(call(self.user("root", address // SEGMENT), "read", address=address, length=length))["read"]["data"]
+        return self.expect(call(self.user("root", address // SEGMENT), "read", address=address, length=length))["read"][
+            "data"
+        ]
 
     def write(self, address, data):
         self.expect(call(self.user("root", address // SEGMENT), "write", address=address, data=data))
 
     def regions(self):
         entries = self.read(END - 256 * KIB, 252 * KIB)
-        found = (Region(entries[len(entries) - 256 * (slot + 1):][:256], slot) for slot in range(len(entries) // 256))
+        found = (Region(entries[len(entries) - 256 * (slot + 1) :][:256], slot) for slot in range(len(entries) // 256))
         return [region for region in found if region.state]
 
     def set_entry(self, region, state, flags):
         """Changes an entry as a client would, with a new generation."""
         generation = struct.unpack("<Q", self.read(HEADER + 16, 8))[0]
-        self.expect(call(self.user("root"), "multi", writes=[{"address": region.entry_address + 8, "data": struct.pack("<II", state, flags)},
-                                                             {"address": HEADER + 16, "data": struct.pack("<Q", generation + 1)}]))
+        self.expect(
+            call(
+                self.user("root"),
+                "multi",
+                writes=[
+                    {"address": region.entry_address + 8, "data": struct.pack("<II", state, flags)},
+                    {"address": HEADER + 16, "data": struct.pack("<Q", generation + 1)},
+                ],
+            )
+        )
 
     def usage(self, user):
         (quota,) = self.expect(call(self.user(user), "quotas"))["quotas"]["users"]
@@ -128,7 +150,9 @@ class RegionCase(unittest.TestCase):
 class SharedGrid(RegionCase):
     @classmethod
     def setUpClass(cls):
-        cls.grid = cls.enterClassContext(NamesGrid(USERS, nodes=2, segment_size="16MiB", oplog='file = "operations.log"'))
+        cls.grid = cls.enterClassContext(
+            NamesGrid(USERS, nodes=2, segment_size="16MiB", oplog='file = "operations.log"')
+        )
 
     def tearDown(self):
         for region in self.regions():
@@ -141,9 +165,14 @@ class Names(SharedGrid):
         self.assertEqual(mine.name, "shop:cart")
         missing = Region(bytes(80) + b"bank:secreu".ljust(176, b"\0"), 0)
         for user in ("shop", "app", "both"):
-            for attempt in (lambda region, user=user: self.try_create(user, region.name), lambda region, user=user: self.grow(user, region, MIB),
-                            lambda region, user=user: self.drop(user, region)):
-                existing, absent = (self.expect(attempt(region), DENIED, "names")["message"] for region in (secret, missing))
+            for attempt in (
+                lambda region, user=user: self.try_create(user, region.name),
+                lambda region, user=user: self.grow(user, region, MIB),
+                lambda region, user=user: self.drop(user, region),
+            ):
+                existing, absent = (
+                    self.expect(attempt(region), DENIED, "names")["message"] for region in (secret, missing)
+                )
                 self.assertEqual(existing, absent.replace("secreu", "secret"))
         self.expect(self.try_create("shop", "dict/prices"), DENIED)
         self.expect(self.try_create("shop", "shop:placed", in_place=True, address=8 * MIB), DENIED, "address")
@@ -154,29 +183,56 @@ class Names(SharedGrid):
         self.assertEqual(self.regions(), [])
 
     def test_check_name(self):
-        for user, name, status in (("shop", "dict/shop:x", "OK"), ("shop", "log/prices", "OK"), ("shop", "dict/bank:x", DENIED), ("app", "bank:x", "OK"),
-                                   ("root", "x", "OK"), ("shop", "shop:\n", "INVALID_ARGUMENT")):
+        for user, name, status in (
+            ("shop", "dict/shop:x", "OK"),
+            ("shop", "log/prices", "OK"),
+            ("shop", "dict/bank:x", DENIED),
+            ("app", "bank:x", "OK"),
+            ("root", "x", "OK"),
+            ("shop", "shop:\n", "INVALID_ARGUMENT"),
+        ):
             self.expect(self.user(user).call("check_name", name=name), status)
 
     def test_the_names_of_servers_and_restores_are_reserved(self):
         for user in ("bank", "app"):
-            for name in ("migration/0", "mcomp/placeholder", "dict/restoring-00c0ffee00c0ffee", "dict-1/replaced-00c0ffee00c0ffee"):
+            for name in (
+                "migration/0",
+                "mcomp/placeholder",
+                "dict/restoring-00c0ffee00c0ffee",
+                "dict-1/replaced-00c0ffee00c0ffee",
+            ):
                 self.expect(self.try_create(user, name), DENIED)
         self.create("bank", "dict/restoring-tables")
 
     def test_invalid_requests(self):
         first = self.create("shop", "dict/shop:first", MIB, structure=True)
-        for fields in ({"name": ""}, {"name": "shop:" + "x" * 59}, {"created_ns": 0}, {"length": 0}, {"alignment": 3}, {"node_plus_one": 3},
-                       {"type": "x" * 30}, {"type": "<f8", "shape": [1] * 9}, {"type": "<f8", "shape": [7]}, {"structure": True},
-                       {"name": "log/shop:x", "structure": True, "node_plus_one": 1}, {"name": "dict-1/shop:other", "first_part": first.key}):
+        for fields in (
+            {"name": ""},
+            {"name": "shop:" + "x" * 59},
+            {"created_ns": 0},
+            {"length": 0},
+            {"alignment": 3},
+            {"node_plus_one": 3},
+            {"type": "x" * 30},
+            {"type": "<f8", "shape": [1] * 9},
+            {"type": "<f8", "shape": [7]},
+            {"structure": True},
+            {"name": "log/shop:x", "structure": True, "node_plus_one": 1},
+            {"name": "dict-1/shop:other", "first_part": first.key},
+        ):
             with self.subTest(fields):
                 self.expect(call(self.user("shop"), "create_region", **creation("shop:x") | fields), "INVALID_ARGUMENT")
         self.expect(self.user("shop").call("drop_region"), "INVALID_ARGUMENT")
         for user, name in (("bank", "bank:huge"), ("root", "huge"), ("app", "vast")):
-            self.expect(self.try_create(user, name, 2 ** 64 - 1), FULL)
-            self.expect(self.grow(user, self.create(user, name), 2 ** 64 - 1), FULL)
-        self.expect(self.try_create("root", "wraps", 2 ** 64 - 1, in_place=True, address=2), "OUT_OF_RANGE")
-        self.assertEqual(self.expect(self.user("shop", 0).call("create_region", **creation("shop:x")), "WRONG_NODE")["wrong_node"]["node"], 1)
+            self.expect(self.try_create(user, name, 2**64 - 1), FULL)
+            self.expect(self.grow(user, self.create(user, name), 2**64 - 1), FULL)
+        self.expect(self.try_create("root", "wraps", 2**64 - 1, in_place=True, address=2), "OUT_OF_RANGE")
+        self.assertEqual(
+            self.expect(self.user("shop", 0).call("create_region", **creation("shop:x")), "WRONG_NODE")["wrong_node"][
+                "node"
+            ],
+            1,
+        )
 
     def test_repeated_requests_take_effect_once(self):
         answers = call_at_once([(self.user("shop"), creation("dict/shop:cart", 0, structure=True))] * 3)
@@ -192,24 +248,35 @@ class Names(SharedGrid):
         self.expect(self.drop("shop", first))
         self.expect(self.grow("shop", first, MIB), "NOT_FOUND")
         self.expect(self.try_create("shop", "dict-1/shop:cart", 0, structure=True, first_part=first.key), "ABORTED")
-        self.assertEqual([(region.key, region.length) for region in self.regions()], [(successor.key, successor.length)])
+        self.assertEqual(
+            [(region.key, region.length) for region in self.regions()], [(successor.key, successor.length)]
+        )
 
     def test_only_an_administrator_changes_a_suspect_region(self):
         region = self.create("shop", "shop:doubtful")
         self.set_entry(region, IN_USE, SUSPECT)
-        for response in (self.grow("shop", region, MIB), self.drop("shop", region), self.try_create("shop", region.name)):
+        for response in (
+            self.grow("shop", region, MIB),
+            self.drop("shop", region),
+            self.try_create("shop", region.name),
+        ):
             self.expect(response, DENIED, "mcomp region trust shop:doubtful")
 
     def test_a_gateway_acts_with_its_callers_rights_and_is_logged(self):
         gateway = self.user("node")
-        self.expect(gateway.call("impersonate", identity=f"mcomp://{self.grid.name}/user/shop", serial="1", expiry_s=1 << 40))
+        self.expect(
+            gateway.call("impersonate", identity=f"mcomp://{self.grid.name}/user/shop", serial="1", expiry_s=1 << 40)
+        )
         region = self.region_of(call(gateway, "create_region", **creation("shop:logged", 100)))
         self.expect(call(gateway, "create_region", **creation("bank:logged")), DENIED)
         self.expect(call(gateway, "create_region", **creation("shop:large", 9 * MIB)), FULL, "quota")
         self.expect(self.drop("shop", region))
         log = pathlib.Path(self.grid.path("operations.log"))
-        for line in (f"op=create-region addr={region.address:#x} len=100 status=OK region=shop:logged who=user/shop via=node/0\n",
-                     "status=PERMISSION_DENIED region=bank:logged who=user/shop", " status=OK region=shop:logged who=user/shop\n"):
+        for line in (
+            f"op=create-region addr={region.address:#x} len=100 status=OK region=shop:logged who=user/shop via=node/0\n",
+            "status=PERMISSION_DENIED region=bank:logged who=user/shop",
+            " status=OK region=shop:logged who=user/shop\n",
+        ):
             wait_until(lambda line=line: line in log.read_text(encoding="utf-8"), what=line)
 
 
@@ -220,18 +287,26 @@ class Placement(SharedGrid):
                 region = self.create(user, f"{name}{node}", node_plus_one=node + 1)
                 self.assertGreaterEqual(region.address, free_from)
                 self.assertEqual(region.warning, "")
-        self.assertGreaterEqual(self.create("root", "dict/payroll", 0, structure=True, may_start_small=True).address % SEGMENT, MIB)
+        self.assertGreaterEqual(
+            self.create("root", "dict/payroll", 0, structure=True, may_start_small=True).address % SEGMENT, MIB
+        )
 
     def test_a_user_with_ranges_gets_room_only_inside_them(self):
         for name in ("dict/mine", "jobs/mine", "log/mine"):
-            self.assertLessEqual(self.create("app", name, 0, structure=True, may_start_small=name != "log/mine").end, 4 * MIB)
+            self.assertLessEqual(
+                self.create("app", name, 0, structure=True, may_start_small=name != "log/mine").end, 4 * MIB
+            )
         self.expect(self.try_create("app", "large", 2 * MIB), FULL, "`write`")
         region = self.create("both", "plain")
         self.assertEqual(region.address, SEGMENT)
         self.expect(self.grow("both", region, MIB))
         self.expect(self.grow("both", region, MIB + 1), FULL)
-        for attempt in (self.grow("app", region, MIB + 1), self.drop("app", region), self.try_create("app", "foreign", in_place=True, address=8 * MIB),
-                        self.try_create("app", "too-long", 2 * PAGE, in_place=True, address=4 * MIB - PAGE)):
+        for attempt in (
+            self.grow("app", region, MIB + 1),
+            self.drop("app", region),
+            self.try_create("app", "foreign", in_place=True, address=8 * MIB),
+            self.try_create("app", "too-long", 2 * PAGE, in_place=True, address=4 * MIB - PAGE),
+        ):
             self.expect(attempt, DENIED, "user app may not write")
         self.create("app", "named", in_place=True, address=4 * MIB - PAGE)
 
@@ -248,15 +323,22 @@ class Placement(SharedGrid):
         self.expect(self.grow("root", region, SEGMENT - region.address + 1), FULL)
         self.expect(self.drop("bank", region))
         region = self.create("root", "payroll")
-        self.assertIn("user both", self.expect(self.grow("root", region, SEGMENT - region.address + 1))["grow_region"]["warning"])
+        self.assertIn(
+            "user both", self.expect(self.grow("root", region, SEGMENT - region.address + 1))["grow_region"]["warning"]
+        )
 
     def test_regions_that_match_a_pattern_get_whole_zeroed_pages(self):
         self.write(4 * MIB + PAGE + 4000, b"unnamed")
         self.addCleanup(self.write, 4 * MIB + PAGE + 4000, bytes(7))
-        regions = [self.create(user, name, 64) for user, name in (("root", "a"), ("shop", "shop:a"), ("bank", "bank:a"), ("root", "prices"))]
+        regions = [
+            self.create(user, name, 64)
+            for user, name in (("root", "a"), ("shop", "shop:a"), ("bank", "bank:a"), ("root", "prices"))
+        ]
         self.assertEqual([(region.address - 4 * MIB) / PAGE for region in regions], [0, 2, 3, 4])
         for user, name, address in (("root", "c", regions[1].end), ("root", "shop:c", regions[0].end)):
-            self.expect(self.try_create(user, name, 64, in_place=True, address=address), "ALREADY_EXISTS", "share a page")
+            self.expect(
+                self.try_create(user, name, 64, in_place=True, address=address), "ALREADY_EXISTS", "share a page"
+            )
         self.expect(self.grow("shop", regions[1], PAGE))
         self.assertNotIn("bank", self.expect(self.grow("shop", regions[1], PAGE + 1), FULL)["message"])
         last = self.create("shop", "shop:last", 64, node_plus_one=2)
@@ -270,10 +352,15 @@ class Placement(SharedGrid):
 class Quotas(SharedGrid):
     def test_concurrent_creations_do_not_exceed_a_quota(self):
         connections = [self.enterContext(self.grid.connect_as("small", 1)) for _ in range(4)]
-        answers = call_at_once([(connections[i % 4], creation(f"small:{i}", 1)) for i in range(24)] + [(self.user("shop"), creation("shop:x"))])
+        answers = call_at_once(
+            [(connections[i % 4], creation(f"small:{i}", 1)) for i in range(24)]
+            + [(self.user("shop"), creation("shop:x"))]
+        )
         self.expect(answers.pop())
         self.assertEqual(sorted(response["status"] for response in answers), ["OK"] * 10 + [FULL] * 14)
-        self.expect(self.try_create("small", "small:more"), FULL, "user small uses 40 KiB of its quota of 40 KiB", "`quota`")
+        self.expect(
+            self.try_create("small", "small:more"), FULL, "user small uses 40 KiB of its quota of 40 KiB", "`quota`"
+        )
         self.expect(self.try_create("bank", "common"), FULL, "user small")
         self.assertEqual(self.usage("small"), (40 * KIB, 10))
         for name in ("small:a", "small:b"):
@@ -282,7 +369,9 @@ class Quotas(SharedGrid):
 
     def test_all_parts_of_a_dictionary_must_fit(self):
         self.expect(self.try_create("shop", "dict/shop:d", 3 * MIB, structure=True, parts=3), FULL, "needs 9 MiB more")
-        self.expect(self.try_create("shop", "dict/shop:d", MIB, structure=True, parts=257), "INVALID_ARGUMENT", "at most 256")
+        self.expect(
+            self.try_create("shop", "dict/shop:d", MIB, structure=True, parts=257), "INVALID_ARGUMENT", "at most 256"
+        )
         self.assertNotEqual(self.try_create("shop", "dict/shop:d", 1 << 62, structure=True, parts=4)["status"], "OK")
         self.assertEqual(self.usage("shop"), (0, 0))
 
@@ -299,7 +388,9 @@ class Quotas(SharedGrid):
             region = self.create(user, name, 0, structure=True, may_start_small=name != "log/shop:a")
             self.assertEqual((region.length, region.alignment, region.expected_bytes), (512 * KIB, 64 * KIB, 0))
         self.assertEqual(self.create("both", "dict/both:a", 0, structure=True).length, 256 * KIB)
-        self.assertEqual(self.create("bank", "dict/bank:a", 0, structure=True, may_start_small=True).expected_bytes, MIB)
+        self.assertEqual(
+            self.create("bank", "dict/bank:a", 0, structure=True, may_start_small=True).expected_bytes, MIB
+        )
 
     def test_the_smallest_default_structures_work(self):
         for command in (("dict", "put", "both:a", "key"), ("jobs", "put", "both:a"), ("log", "append", "both:a")):
@@ -318,11 +409,28 @@ class Quotas(SharedGrid):
 
     def test_who_sees_which_quotas(self):
         def users(caller, **fields):
-            return [quota["user"] for quota in self.expect(call(self.user(caller), "quotas", **fields))["quotas"]["users"]]
-        self.assertEqual([users("root"), users("root", after="both"), users("shop"), users("app"), users("app", user="app")],
-                         [["bank", "both", "shop", "small"], ["shop", "small"], ["shop"], [], ["app"]])
-        self.assertEqual(call(self.user("shop"), "quotas")["quotas"]["users"], [{"user": "shop", "names": ["shop:*"], "read_names": ["prices"],
-                         "quota_bytes": 8 * MIB, "used_bytes": 0, "max_names": 100, "used_names": 0}])
+            return [
+                quota["user"] for quota in self.expect(call(self.user(caller), "quotas", **fields))["quotas"]["users"]
+            ]
+
+        self.assertEqual(
+            [users("root"), users("root", after="both"), users("shop"), users("app"), users("app", user="app")],
+            [["bank", "both", "shop", "small"], ["shop", "small"], ["shop"], [], ["app"]],
+        )
+        self.assertEqual(
+            call(self.user("shop"), "quotas")["quotas"]["users"],
+            [
+                {
+                    "user": "shop",
+                    "names": ["shop:*"],
+                    "read_names": ["prices"],
+                    "quota_bytes": 8 * MIB,
+                    "used_bytes": 0,
+                    "max_names": 100,
+                    "used_names": 0,
+                }
+            ],
+        )
         for caller, user, status in (("shop", "bank", DENIED), ("shop", "eve", DENIED), ("root", "eve", "NOT_FOUND")):
             self.expect(call(self.user(caller), "quotas", user=user), status)
 
@@ -335,42 +443,68 @@ class Quotas(SharedGrid):
         first = call(self.user("root"), "quotas")["quotas"]
         rest = call(self.user("root"), "quotas", after=first["users"][-1]["user"])["quotas"]
         self.assertEqual((first["more"], rest["more"], len(first["users"] + rest["users"])), (True, False, 304))
-        self.assertEqual((first["warnings"], rest["warnings"]), (["region shop:x of user shop is in a range of user app"], []))
+        self.assertEqual(
+            (first["warnings"], rest["warnings"]), (["region shop:x of user shop is in a range of user app"], [])
+        )
         self.assertEqual(call(self.user("shop"), "quotas")["quotas"]["warnings"], [])
 
 
 class SmallGrids(unittest.TestCase):
     def test_users_leave_the_last_entries_to_administrators(self):
-        with NamesGrid({"app": 'read = "all"  write = "all"'}, segment_size="256KiB") as grid, grid.connect_as("app") as app, grid.connect_as("root") as root:
+        with (
+            NamesGrid({"app": 'read = "all"  write = "all"'}, segment_size="256KiB") as grid,
+            grid.connect_as("app") as app,
+            grid.connect_as("root") as root,
+        ):
             answers = call_at_once([(app, creation(f"lock{i}", 64)) for i in range(48)])
-            self.assertEqual([response["create_region"]["directory_slots"] for response in answers if response["status"] == "OK"], [48] * 45)
-            self.assertEqual([response["message"].count("administrators") for response in answers if response["status"] != "OK"], [1] * 3)
+            self.assertEqual(
+                [response["create_region"]["directory_slots"] for response in answers if response["status"] == "OK"],
+                [48] * 45,
+            )
+            self.assertEqual(
+                [response["message"].count("administrators") for response in answers if response["status"] != "OK"],
+                [1] * 3,
+            )
             self.assertEqual(call(root, "create_region", **creation("nightly", 64))["status"], "OK")
 
     def test_users_who_share_a_range_get_no_warning(self):
-        with NamesGrid({"app": 'read = "all"  write = "128KiB..256KiB"', "report": 'read = "128KiB..256KiB"'}, segment_size="256KiB") as grid:
+        with NamesGrid(
+            {"app": 'read = "all"  write = "128KiB..256KiB"', "report": 'read = "128KiB..256KiB"'},
+            segment_size="256KiB",
+        ) as grid:
             self.assertEqual(grid.mcomp_as("app", "region", "create", "totals", PAGE).stderr, b"")
 
     def test_without_tls_clients_change_the_directory_themselves(self):
         with Grid(tls=False) as grid, Connection(grid.port(), tls=False) as node:
-            self.assertEqual([node.call("create_region", **creation("x"))["status"], node.call("check_name", name="x")["status"],
-                              node.call("quotas")["quotas"]["users"]], ["UNIMPLEMENTED", "OK", []])
+            self.assertEqual(
+                [
+                    node.call("create_region", **creation("x"))["status"],
+                    node.call("check_name", name="x")["status"],
+                    node.call("quotas")["quotas"]["users"],
+                ],
+                ["UNIMPLEMENTED", "OK", []],
+            )
 
 
 class Failures(RegionCase):
     def setUp(self):
         super().setUp()
-        self.grid = self.enterContext(NamesGrid(USERS, nodes=2, segment_size="16MiB", server="workers = 1  io_threads = 1"))
+        self.grid = self.enterContext(
+            NamesGrid(USERS, nodes=2, segment_size="16MiB", server="workers = 1  io_threads = 1")
+        )
         self.addCleanup(self.grid.servers[0].kill, signal.SIGCONT)
 
     def hang_node_0(self, user, requests):
-        """Suspends node 0, and asks for that many regions there. Returns the connection, once the server has them all, and the responses so far."""
+        """Suspends node 0, and asks for that many regions there. Returns the connection, once the server has them all,
+        and the responses so far."""
         self.grid.servers[0].kill(signal.SIGSTOP)
         connection = self.enterContext(self.grid.connect_as(user, 1))
         for i in range(requests):
             connection.send("create_region", **creation(f"{user}:stuck{i}", node_plus_one=1))
         last = connection.send("status")
-        return connection, list(itertools.takewhile(lambda response: response["id"] != last, iter(connection.receive, None)))
+        return connection, list(
+            itertools.takewhile(lambda response: response["id"] != last, iter(connection.receive, None))
+        )
 
     def test_a_hanging_node_does_not_stop_creations_elsewhere(self):
         stuck, responses = self.hang_node_0("bank", 200)
@@ -382,12 +516,17 @@ class Failures(RegionCase):
     def test_a_timeout_names_the_node_that_hangs(self):
         self.create("shop", "shop:first", node_plus_one=2)
         self.grid.servers[0].kill(signal.SIGSTOP)
-        wait_until(lambda: "node 0" in self.user("shop").call("create_region", 500, **creation("shop:x", node_plus_one=1))["message"])
+        wait_until(
+            lambda: "node 0"
+            in self.user("shop").call("create_region", 500, **creation("shop:x", node_plus_one=1))["message"]
+        )
 
     def test_a_queue_is_bounded_and_survives_its_connection(self):
         self.grid.servers[0].kill(signal.SIGSTOP)
         with self.grid.connect_as("shop", 1) as flood:
-            flood.raw(b"".join(request("create_region", i + 1, **creation("shop:x", node_plus_one=1)) for i in range(1200)))
+            flood.raw(
+                b"".join(request("create_region", i + 1, **creation("shop:x", node_plus_one=1)) for i in range(1200))
+            )
             self.expect(flood.receive(), "UNAVAILABLE")
             flood.reset()
         self.create("bank", "bank:x", node_plus_one=2)

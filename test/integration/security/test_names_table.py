@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""What the name table allows, how it refuses, and that nothing which an old table allowed reaches the next owner of the memory."""
+"""What the name table allows, how it refuses, and that nothing which an old table allowed reaches the next owner of the
+memory."""
+
 import os
 import struct
 import time
@@ -14,7 +16,7 @@ from lib.wire import encode, frame
 MIB = 1 << 20
 SEGMENT = 16 * MIB
 FAR = 12 * MIB  # placement does not get this far, so the tests name this memory in place
-FOREVER = 2 ** 32 - 1
+FOREVER = 2**32 - 1
 LONG_WAIT_MS = 60000
 
 
@@ -24,7 +26,8 @@ def receive_all(connection, count):
 
 
 class UndecidedWrite:
-    """A write on node 0 that stays prepared for as long as the test likes. Node 1 cannot abort the transaction while its own Prepare is still arriving."""
+    """A write on node 0 that stays prepared for as long as the test likes. Node 1 cannot abort the transaction while
+    its own Prepare is still arriving."""
 
     def __init__(self, connections, address, data, address_on_node_1):
         self.sessions = [txn.Session(connection) for connection in connections]
@@ -88,13 +91,17 @@ class NameTable(NameTableCase):
     def test_a_first_lock_and_a_first_watch_wait_for_the_table(self):
         owner = os.urandom(16)
         lock = {"address": self.create("shop", "shop:first-lock", 64).address, "owner": owner, "ticket": 1}
-        self.shop.raw(b"".join(frame(encode("Request", {"id": 100 + i, op: lock})) for i, op in enumerate(("take", "release"))))
+        self.shop.raw(
+            b"".join(frame(encode("Request", {"id": 100 + i, op: lock})) for i, op in enumerate(("take", "release")))
+        )
         answers = receive_all(self.shop, 2)
         if answers[100]["status"] == answers[101]["status"] == "OK":  # the Release must not overtake
             self.assertTrue(answers[100]["take"]["taken"] and answers[101]["release"]["held"], answers)
         self.assertLessEqual({answer["status"] for answer in answers.values()}, {"OK", "UNAVAILABLE"})
         region = self.create("shop", "shop:first-watch", 64)
-        self.assertEqual(self.ok(self.shop, "watch", address=region.address, length=64)["watch"]["pages"][0]["data"], bytes(64))
+        self.assertEqual(
+            self.ok(self.shop, "watch", address=region.address, length=64)["watch"]["pages"][0]["data"], bytes(64)
+        )
 
     def test_a_user_who_may_read_all_can_create_its_structures(self):
         _, part = self.create_structure("auditor", "dict/audit:log")
@@ -103,11 +110,16 @@ class NameTable(NameTableCase):
     def test_the_rest_of_a_page_can_be_mapped_only_while_nobody_else_uses_it(self):
         page = FAR + 16 * PAGE
         self.addCleanup(self.drop, self.create("root", "shop:small", 64, in_place=True, address=page + 64))
-        requests = {"map": {"address": page, "length": PAGE, "cell_bytes": PAGE}, "watch": {"address": page + 64, "length": 64}}
+        requests = {
+            "map": {"address": page, "length": PAGE, "cell_bytes": PAGE},
+            "watch": {"address": page + 64, "length": 64},
+        }
         for op, fields in requests.items():
             self.ok(self.shop, op, **fields)
         self.assertEqual(settled(self.shop, "watch", address=page, length=PAGE)["status"], "PERMISSION_DENIED")
-        self.assertEqual(settled(self.shop, "map", address=page, length=2 * PAGE, cell_bytes=PAGE)["status"], "PERMISSION_DENIED")
+        self.assertEqual(
+            settled(self.shop, "map", address=page, length=2 * PAGE, cell_bytes=PAGE)["status"], "PERMISSION_DENIED"
+        )
         neighbour = self.create("root", "bank:neighbour", 64, in_place=True, address=page + PAGE)
         self.addCleanup(self.drop, neighbour)
         self.relocate(neighbour, page + 1024, 64)  # as a legacy client may place it
@@ -125,14 +137,32 @@ class NameTable(NameTableCase):
         def try_everything(address):
             there, word = {**part, "address": address}, {"address": address, "length": 8}
             lock = {"address": address, "owner": bytes(16), "ticket": 1}
-            denied = [("read", word), ("write", {"address": address, "data": b"x"}), ("fetch_add", {"address": address}), ("multi", {"reads": [word]}),
-                      ("execute", {"items": {"compares": [{"address": address, "expected": b"x"}]}}), ("watch", word), ("holders", {"address": address}),
-                      ("map", {"address": address, "length": PAGE, "cell_bytes": PAGE}), ("release", lock), ("open_part", {"part": {**there, "id": 0}})]
-            not_found = [("take", lock), ("dict_get", {"part": there, "key": b"k"}), ("dict_scan", {"part": there}), ("open_part", {"part": there}),
-                         ("execute_steps", {"items": {"steps": [{"part": there, "dict_remove": {"key": b"k"}}]}})]
+            denied = [
+                ("read", word),
+                ("write", {"address": address, "data": b"x"}),
+                ("fetch_add", {"address": address}),
+                ("multi", {"reads": [word]}),
+                ("execute", {"items": {"compares": [{"address": address, "expected": b"x"}]}}),
+                ("watch", word),
+                ("holders", {"address": address}),
+                ("map", {"address": address, "length": PAGE, "cell_bytes": PAGE}),
+                ("release", lock),
+                ("open_part", {"part": {**there, "id": 0}}),
+            ]
+            not_found = [
+                ("take", lock),
+                ("dict_get", {"part": there, "key": b"k"}),
+                ("dict_scan", {"part": there}),
+                ("open_part", {"part": there}),
+                ("execute_steps", {"items": {"steps": [{"part": there, "dict_remove": {"key": b"k"}}]}}),
+            ]
             answers = [settled(self.shop, op, **fields) for op, fields in denied + not_found]
-            self.assertEqual([answer["status"] for answer in answers], ["PERMISSION_DENIED"] * len(denied) + ["NOT_FOUND"] * len(not_found))
+            self.assertEqual(
+                [answer["status"] for answer in answers],
+                ["PERMISSION_DENIED"] * len(denied) + ["NOT_FOUND"] * len(not_found),
+            )
             return [answer["message"].split("0x")[0] + answer["message"].rpartition(":")[2] for answer in answers]
+
         messages = try_everything(region.address)
         self.assertEqual(messages, try_everything(FAR + MIB))
         self.assertNotRegex("".join(messages), "bank|read =|write =")
@@ -144,22 +174,32 @@ class NameTable(NameTableCase):
         region, part = self.create_structure("bank", "dict/bank:rates")
         self.ok(self.shop, "dict_get", part=part, key=b"k")
         put = {"items": {"steps": [{"part": part, "dict_put": {"key": b"k", "value": {"integer": 1}}}]}}
-        for op, fields in (("execute_steps", put), ("write", {"address": region.address, "data": b"x"}),
-                           ("take", {"address": region.address + PAGE, "owner": bytes(16), "ticket": 1})):
+        for op, fields in (
+            ("execute_steps", put),
+            ("write", {"address": region.address, "data": b"x"}),
+            ("take", {"address": region.address + PAGE, "owner": bytes(16), "ticket": 1}),
+        ):
             answer = settled(self.shop, op, **fields)
             self.assertEqual(answer["status"], "PERMISSION_DENIED", op)
             self.assertRegex(answer["message"], r'dict/bank:rates: it takes  "bank:rates" in names ')
-        put["items"]["steps"][0]["part"] = {**part, "id": part["id"] ^ 1}  # the handle of a structure that was there before
+        # the handle of a structure that was there before
+        put["items"]["steps"][0]["part"] = {**part, "id": part["id"] ^ 1}
         self.assertEqual(settled(self.shop, "execute_steps", **put)["status"], "NOT_FOUND")
 
     def test_steps_with_an_id_need_the_right_to_write_the_queue(self):
         """Such steps take the fast path, which checks rights itself."""
         _, part = self.create_structure("bank", "jobs/bank:orders", jobs={})
         items = {"steps": [{"part": part, "job_put": {"value": {"integer": 1}}}]}
-        for connection, expected in ((self.bank, "OK"), (self.connect("auditor"), "PERMISSION_DENIED"), (self.shop, "NOT_FOUND")):
+        for connection, expected in (
+            (self.bank, "OK"),
+            (self.connect("auditor"), "PERMISSION_DENIED"),
+            (self.shop, "NOT_FOUND"),
+        ):
             session = txn.Session(connection)
             for sequence in (1, 2):
-                self.assertEqual(settled(connection, "execute_steps", id=session.id(sequence), items=items)["status"], expected)
+                self.assertEqual(
+                    settled(connection, "execute_steps", id=session.id(sequence), items=items)["status"], expected
+                )
 
     def test_after_a_drop_a_repeated_step_gets_its_result_and_an_old_epoch_is_aborted(self):
         region, part = self.create_structure("shop", "dict/shop:counts")
@@ -170,9 +210,16 @@ class NameTable(NameTableCase):
         self.assertEqual(txn.said(session.execute(1, lane=1, reads=[txn.read(region.address)])), "COMMITTED")
         self.drop(region)
         self.assertEqual(self.ok(self.shop, "execute_steps", id=session.id(1), items=items)["transaction"], first)
-        self.assertEqual(txn.said(settled(self.shop, "execute", id=session.id(1, 1), items={"reads": [txn.read(region.address)]})), "COMMITTED")
+        self.assertEqual(
+            txn.said(settled(self.shop, "execute", id=session.id(1, 1), items={"reads": [txn.read(region.address)]})),
+            "COMMITTED",
+        )
         self.assertEqual(settled(self.shop, "execute_steps", id=session.id(2), items=items)["status"], "NOT_FOUND")
-        self.shop.raw(frame(encode("Request", {"id": 99, "region_epoch": epoch, "read": {"address": region.address, "length": 8}})))
+        self.shop.raw(
+            frame(
+                encode("Request", {"id": 99, "region_epoch": epoch, "read": {"address": region.address, "length": 8}})
+            )
+        )
         self.assertEqual(self.shop.receive()["status"], "ABORTED")
 
     def test_entries_that_overlap_or_are_damaged_grant_nothing(self):
@@ -196,7 +243,10 @@ class NameTable(NameTableCase):
     def test_probing_causes_a_limited_number_of_fetches(self):
         def count_fetches():
             operations = self.at_directory("root", "stats")["operations"]
-            return sum(operation["count"]["count"] for operation in operations if operation["operation"] == "list-regions")
+            return sum(
+                operation["count"]["count"] for operation in operations if operation["operation"] == "list-regions"
+            )
+
         start, before = time.monotonic(), count_fetches()
         for _ in range(100):
             self.shop.call("read", address=FAR + 2 * MIB, length=8)
@@ -215,8 +265,12 @@ class NameTable(NameTableCase):
         self.assertEqual(self.shop.call("status")["status"], "OK")
         self.hand_over(region, "bank:stalled")
         self.assertEqual(obstacle.commit(), "COMMITTED")
-        self.assertLessEqual({answer["status"] for answer in receive_all(self.shop, 2).values()}, {"PERMISSION_DENIED", "UNAVAILABLE"})
-        self.assertEqual(self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"], MARKER + bytes(8))
+        self.assertLessEqual(
+            {answer["status"] for answer in receive_all(self.shop, 2).values()}, {"PERMISSION_DENIED", "UNAVAILABLE"}
+        )
+        self.assertEqual(
+            self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"], MARKER + bytes(8)
+        )
 
     def test_a_prepared_write_does_not_reach_the_next_owner(self):
         region = self.create("shop", "shop:prepared")
@@ -228,7 +282,9 @@ class NameTable(NameTableCase):
         self.assertEqual(write.vote, "PREPARED")
         dropper = self.connect("shop", 1)
         dropper.send("drop_region", region=region.key)
-        wait_until(lambda: self.status_of_read(self.shop, region.address + PAGE - 8) != "OK", what="the name to be freed")
+        wait_until(
+            lambda: self.status_of_read(self.shop, region.address + PAGE - 8) != "OK", what="the name to be freed"
+        )
         early = self.create("bank", "bank:early")
         self.assertNotEqual(early.address, region.address)
         self.assertEqual(write.commit(), "COMMITTED")
@@ -243,9 +299,17 @@ class NameTable(NameTableCase):
         waits = {}
         for region in (lost, kept):
             seen = self.ok(self.shop, "watch", address=region.address, length=8)["watch"]["pages"][0]["version"]
-            waits[region.address] = [("watch", {"address": region.address, "length": 8, "seen": [seen]}),
-                                     ("execute", {"items": {"compares": [txn.compare(region.address, MARKER)], "reads": [txn.read(region.address)]}})]
-        ids = {address: [self.shop.send(op, wait_ms=LONG_WAIT_MS, **fields) for op, fields in requests] for address, requests in waits.items()}
+            waits[region.address] = [
+                ("watch", {"address": region.address, "length": 8, "seen": [seen]}),
+                (
+                    "execute",
+                    {"items": {"compares": [txn.compare(region.address, MARKER)], "reads": [txn.read(region.address)]}},
+                ),
+            ]
+        ids = {
+            address: [self.shop.send(op, wait_ms=LONG_WAIT_MS, **fields) for op, fields in requests]
+            for address, requests in waits.items()
+        }
         self.assertEqual(self.shop.call("status")["status"], "OK")
         self.hand_over(lost, "bank:found")
         self.ok(self.bank, "write", address=lost.address, data=MARKER)
@@ -266,7 +330,10 @@ class NameTable(NameTableCase):
         word = self.ok(self.shop, "take", lease_ms=30000, **abandoned)["take"]["value"]
         waiter = self.connect("shop")
         waiter.send("take", address=region.address, owner=os.urandom(16), ticket=1, wait_ms=FOREVER, lease_ms=30000)
-        wait_until(lambda: self.ok(self.root, "holders", address=region.address)["holders"]["waiting"] == 1, what="the second owner to wait")
+        wait_until(
+            lambda: self.ok(self.root, "holders", address=region.address)["holders"]["waiting"] == 1,
+            what="the second owner to wait",
+        )
         self.hand_over(region, "bank:mutex")
         self.assertEqual(waiter.receive()["status"], "NOT_FOUND")
         holders = self.ok(self.bank, "holders", address=region.address)["holders"]
@@ -274,10 +341,15 @@ class NameTable(NameTableCase):
         # The node closes the idle connections of former holders to notify them, so each request gets a new one.
         renewal = self.ok(self.connect("shop"), "keep_owner", owner=held["owner"])["keep_owner"]
         self.assertTrue(renewal["lost"] == [1] or not renewal["known"], renewal)
-        release = settled(self.connect("shop"), "release", **held)  # denied if the node has forgotten the disconnected owner
+        # denied if the node has forgotten the disconnected owner
+        release = settled(self.connect("shop"), "release", **held)
         self.assertTrue(release["status"] == "PERMISSION_DENIED" or not release["release"]["held"], release)
-        self.ok(self.connect("shop"), "keep_owner", owner=abandoned["owner"], end=True)  # frees the owner's locks, as its expiry would
-        self.assertEqual(self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"], struct.pack("<QQ", holders["value"], word))
+        # frees the owner's locks, as its expiry would
+        self.ok(self.connect("shop"), "keep_owner", owner=abandoned["owner"], end=True)
+        self.assertEqual(
+            self.ok(self.bank, "read", address=region.address, length=16)["read"]["data"],
+            struct.pack("<QQ", holders["value"], word),
+        )
         self.assertEqual(settled(self.connect("shop"), "release", **abandoned)["status"], "PERMISSION_DENIED")
 
 

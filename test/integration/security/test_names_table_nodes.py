@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The name table while nodes are slow, down, restored, replaced, added, reloaded or older."""
+
 import math
 import signal
 import socket
@@ -107,7 +108,10 @@ class LateFetches(Case):
         self.start(start=False)
         self.line = SlowLine(self.grid.port(1))
         self.addCleanup(self.line.close)
-        with open(self.grid.config, encoding="utf-8") as shared, open(self.grid.path("node-0.cfg"), "w", encoding="utf-8") as own:
+        with (
+            open(self.grid.config, encoding="utf-8") as shared,
+            open(self.grid.path("node-0.cfg"), "w", encoding="utf-8") as own,
+        ):
             own.write(shared.read().replace(f':{self.grid.port(1)}"', f':{self.line.port}"'))
         self.grid.start(1)
         shared_path, self.grid.config = self.grid.config, own.name
@@ -137,7 +141,8 @@ class LateFetches(Case):
             answers += [restorer.end(node, phase) for phase in (COMPLETE, SERVE) for node in (0, 1)]
         self.assertEqual({answer["status"] for answer in answers}, {"OK"})
         self.ok(self.connect("root"), "write", address=address, data=MARKER)
-        self.line.hold_next_response()  # the node has now received the entries from before the restore, and no later ones
+        # the node has now received the entries from before the restore, and no later ones
+        self.line.hold_next_response()
         read = shop.send("read", address=address, length=8)
         shop.send("status")
         early = shop.receive()
@@ -178,12 +183,16 @@ class DirectoryNode(Case):
             self.assertEqual(shop.call("read", address=address, length=8)["status"], "OK")
             self.ok(self.connect("root"), "new_region_epoch")
             self.assertEqual(shop.call("read", address=address, length=8)["status"], "UNAVAILABLE")
-            self.assertEqual(len(self.ok(self.connect("node"), "list_regions", cached=True)["list_regions"]["regions"]), 1)
+            self.assertEqual(
+                len(self.ok(self.connect("node"), "list_regions", cached=True)["list_regions"]["regions"]), 1
+            )
         self.assertEqual(self.status_of_read(shop, address), "OK")
 
     def test_a_table_may_need_several_messages(self):
         self.start(server='max_message = "4KiB"')
-        regions = [self.create("root", f"shop:{number}", 64, in_place=True, address=number * PAGE) for number in range(20)]
+        regions = [
+            self.create("root", f"shop:{number}", 64, in_place=True, address=number * PAGE) for number in range(20)
+        ]
         shop = self.connect("shop")
         self.assertEqual({self.status_of_read(shop, region.address) for region in regions}, {"OK"})
         self.assertNotEqual(self.at_directory("node", "list_regions")["next_slot"], 0)
@@ -225,7 +234,10 @@ class Settings(Case):
         self.grid.write_config()
         self.reload(0)
         shop = self.connect("shop")
-        self.assertIn("no pattern matches it in the mcomp.cfg of node 1", settled(shop, "read", address=region.address, length=8)["message"])
+        self.assertIn(
+            "no pattern matches it in the mcomp.cfg of node 1",
+            settled(shop, "read", address=region.address, length=8)["message"],
+        )
         self.reload(1)
         self.assertEqual(self.status_of_read(shop, region.address), "OK")
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Authorization on a secured grid: every operation of both protocols, and indirect ways to reach protected data."""
+
 from __future__ import annotations
 
 import contextlib
@@ -35,7 +36,11 @@ USERS = {
     "nobody": "",
 }
 EVERYBODY = {"root", "node", *USERS}
-READERS, WRITERS, MONITORS = {"root", "node", "ana", "keeper"}, {"root", "node", "keeper"}, {"root", "node", "ana", "keeper", "watcher"}
+READERS, WRITERS, MONITORS = (
+    {"root", "node", "ana", "keeper"},
+    {"root", "node", "keeper"},
+    {"root", "node", "ana", "keeper", "watcher"},
+)
 RESTORERS, TAKERS, NODES = {"root", "node", "keeper"}, {"root", "node", "keeper", "taker"}, {"node"}
 
 FAR = 512 * 1024  # an address outside all narrow grants
@@ -71,7 +76,10 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "job_wait": ({"part": PART}, READERS),
     "log_read": ({"part": PART}, READERS),
     "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
-    "prepare_steps": ({"id": NAME, "items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}, "participants": PARTICIPANTS}, WRITERS),
+    "prepare_steps": (
+        {"id": NAME, "items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}, "participants": PARTICIPANTS},
+        WRITERS,
+    ),
     "open_session": ({"client": b"0123456789abcdef"}, EVERYBODY),
     "close_session": ({"session": 0, "generation": 1 << 60}, EVERYBODY),
     "execute": ({"items": {"compares": [{"address": FAR, "expected": b"x"}]}}, READERS),
@@ -86,7 +94,8 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "clients": ({}, MONITORS),
     "end_clients": ({"user": "user eve"}, {"root"}),
     "new_region_epoch": ({}, WRITERS | {"clerk"}),
-    "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),  # there is no such node
+    # there is no such node
+    "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
     "grow_region": ({"region": {"name": "x"}, "length": 1}, WRITERS | {"clerk"}),
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
     "check_name": ({"name": "x"}, READERS | {"clerk"}),
@@ -97,7 +106,17 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
     "restore_begin": ({"restore_id": 1}, RESTORERS),
 }
-NOT_VIA_GATEWAY = {"hello", "list_regions", "recover", "end_copies", "end_clients", "restore_lost", "restore_data", "restore_end", "restore_begin"}
+NOT_VIA_GATEWAY = {
+    "hello",
+    "list_regions",
+    "recover",
+    "end_copies",
+    "end_clients",
+    "restore_lost",
+    "restore_data",
+    "restore_end",
+    "restore_begin",
+}
 # For each operation of snapshot.proto: a request to the snapshot process, and the users who may send it.
 SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "freeze": ({}, NODES),
@@ -139,7 +158,10 @@ class Rights(unittest.TestCase):
 
     @classmethod
     def write_users(cls, users: dict[str, str], extra: str = "") -> None:
-        cls.grid.write_config(oplog='file = "operations.log"', **{f'user "{name}"': text or "snapshots = false" for name, text in users.items()})
+        cls.grid.write_config(
+            oplog='file = "operations.log"',
+            **{f'user "{name}"': text or "snapshots = false" for name, text in users.items()},
+        )
         with open(cls.grid.config, "a", encoding="utf-8") as file:
             file.write(extra)
 
@@ -168,8 +190,14 @@ class Rights(unittest.TestCase):
     def mcomp(self, who: str | None, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         environment = {name: value for name, value in os.environ.items() if name not in ("MCOMP_CERT", "MCOMP_KEY")}
         environment |= self.certificates[who] if who else {"HOME": self.grid.directory, "XDG_CONFIG_HOME": ""}
-        return subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, *arguments], input=stdin, capture_output=True,
-                              env=environment, timeout=2 * PATIENCE_S, check=False)
+        return subprocess.run(
+            [program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, *arguments],
+            input=stdin,
+            capture_output=True,
+            env=environment,
+            timeout=2 * PATIENCE_S,
+            check=False,
+        )
 
     def assert_denied(self, response: dict[str, Any], *words: str) -> None:
         self.assertEqual(response["status"], "PERMISSION_DENIED", response)
@@ -189,7 +217,8 @@ class Rights(unittest.TestCase):
                     with self.subTest(f"{operation} by {who}"):
                         response = node.call(operation, **fields)
                         self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed, response)
-        with self.acting_as("root"), wire.Connection(self.grid.port(), tls=True) as node:  # the last restore is aborted when its connection closes
+        # the last restore is aborted when its connection closes
+        with self.acting_as("root"), wire.Connection(self.grid.port(), tls=True) as node:
             wait_until(lambda: node.call("read", **WORD)["status"] == "OK")
 
     def test_operations_of_the_snapshot_process(self) -> None:
@@ -204,7 +233,11 @@ class Rights(unittest.TestCase):
 
     def user_fields(self, who: str, **changes: Any) -> dict[str, Any]:
         """Returns the fields of an Impersonate request."""
-        return {"identity": f"mcomp://{self.grid.name}/{'admin' if who == 'root' else 'user'}/{who}", "serial": "1f", "expiry_s": 1 << 40} | changes
+        return {
+            "identity": f"mcomp://{self.grid.name}/{'admin' if who == 'root' else 'user'}/{who}",
+            "serial": "1f",
+            "expiry_s": 1 << 40,
+        } | changes
 
     def connect_to_both(self, who: str) -> list[wire.Connection | Exchange]:
         """Connects to the server and the snapshot process of node 0."""
@@ -228,20 +261,35 @@ class Rights(unittest.TestCase):
                 for operation, (fields, allowed) in table.items():
                     with self.subTest(f"{operation} by {who}"):
                         response = connection.call(operation, **fields)
-                        self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed and operation not in NOT_VIA_GATEWAY, response)
+                        self.assertEqual(
+                            response["status"] != "PERMISSION_DENIED",
+                            who in allowed and operation not in NOT_VIA_GATEWAY,
+                            response,
+                        )
 
     def test_a_refused_impersonation_closes_the_connection(self) -> None:
         """The request behind it, which would run with the sender's rights, is not answered."""
         ana = self.user_fields("ana")
         cases = [(who, ana, "PERMISSION_DENIED") for who in ("root", "keeper", "ana")]
-        cases += [("node", ana | changes, status) for changes, status in (
-            ({"identity": f"mcomp://{self.grid.name}/node/0"}, "PERMISSION_DENIED"), ({"identity": "mcomp://other/admin/root"}, "UNAUTHENTICATED"),
-            (self.user_fields("eve"), "UNAUTHENTICATED"), ({"expiry_s": 1}, "UNAUTHENTICATED"), ({"expiry_s": 1 << 63}, "INVALID_ARGUMENT"),
-            ({"identity": "", "serial": "", "expiry_s": 0}, "INVALID_ARGUMENT"), ({"identity": "ana"}, "INVALID_ARGUMENT"),
-            *(({"serial": serial}, "INVALID_ARGUMENT") for serial in ("", "01f", "1F", "1f ", "1" * 41)))]
+        cases += [
+            ("node", ana | changes, status)
+            for changes, status in (
+                ({"identity": f"mcomp://{self.grid.name}/node/0"}, "PERMISSION_DENIED"),
+                ({"identity": "mcomp://other/admin/root"}, "UNAUTHENTICATED"),
+                (self.user_fields("eve"), "UNAUTHENTICATED"),
+                ({"expiry_s": 1}, "UNAUTHENTICATED"),
+                ({"expiry_s": 1 << 63}, "INVALID_ARGUMENT"),
+                ({"identity": "", "serial": "", "expiry_s": 0}, "INVALID_ARGUMENT"),
+                ({"identity": "ana"}, "INVALID_ARGUMENT"),
+                *(({"serial": serial}, "INVALID_ARGUMENT") for serial in ("", "01f", "1F", "1f ", "1" * 41)),
+            )
+        ]
         for sender, fields, status in cases:
             to_server = wire.request("impersonate", 8, **fields) + wire.request("status", 9)
-            to_process = b"".join(wire.frame(wire.encode("Request", {"grid": self.grid.name, **op}, SCHEMA)) for op in ({"impersonate": fields}, {"list": {}}))
+            to_process = b"".join(
+                wire.frame(wire.encode("Request", {"grid": self.grid.name, **op}, SCHEMA))
+                for op in ({"impersonate": fields}, {"list": {}})
+            )
             for connection, requests in zip(self.connect_to_both(sender), (to_server, to_process)):
                 with self.subTest(f"{fields} by {sender}, to {type(connection).__name__}"):
                     connection.raw(requests)
@@ -251,24 +299,37 @@ class Rights(unittest.TestCase):
     def test_impersonation_comes_first_and_once(self) -> None:
         used = self.connect_to_both("node")
         self.assertEqual([used[0].call("read", **WORD)["status"], used[1].call("list")["status"]], ["OK", "OK"])
-        before_hello = self.enterContext(wire.Connection(self.grid.port(), hello=False, tls=True, environment=self.certificates["node"]))
+        before_hello = self.enterContext(
+            wire.Connection(self.grid.port(), hello=False, tls=True, environment=self.certificates["node"])
+        )
         for connection in (*used, before_hello, *self.impersonate("nobody")):
-            self.assertIn(connection.call("impersonate", **self.user_fields("root"))["status"], ("FAILED_PRECONDITION", "PERMISSION_DENIED"))
+            self.assertIn(
+                connection.call("impersonate", **self.user_fields("root"))["status"],
+                ("FAILED_PRECONDITION", "PERMISSION_DENIED"),
+            )
             self.assert_closed(connection)
 
     def test_a_gateway_cannot_decide_for_other_users(self) -> None:
         """A node may, by naming the owner."""
         _, name = self.prepare("keeper", os.urandom(16), {"writes": [{"address": FAR, "data": bytes(8)}]})
         owner = int.from_bytes(hashlib.sha256(b"user keeper").digest()[:8], "little") | 1
-        self.assertEqual(self.impersonate("ana")[0].call("decide", id=name, owner=owner)["transaction"]["outcome"], 4)  # no such session
-        self.assertEqual(self.impersonate("keeper")[0].call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
+        # no such session
+        self.assertEqual(self.impersonate("ana")[0].call("decide", id=name, owner=owner)["transaction"]["outcome"], 4)
+        self.assertEqual(
+            self.impersonate("keeper")[0].call("decide", id=name, commit=True)["transaction"]["outcome"], 1
+        )
 
     def test_a_reload_checks_the_user_and_the_node_of_a_gateway(self) -> None:
         authority = self.grid.authorities[self.grid.name]
         lost = authority.issue("lost-node", "node/1")
         self.certificates["lost"] = lost.environment()
         self.addCleanup(self.reload, USERS, "users have rights")
-        closed = [*self.impersonate("keeper", sender="lost"), *self.impersonate("root", serial="dead"), *self.impersonate("ana"), *self.impersonate("taker")]
+        closed = [
+            *self.impersonate("keeper", sender="lost"),
+            *self.impersonate("root", serial="dead"),
+            *self.impersonate("ana"),
+            *self.impersonate("taker"),
+        ]
         server, process = self.impersonate("keeper")
         self.grid.options["security"] = f'{self.grid.security(self.grid.name)}  revoked = "dead, {lost.serial()}"'
         self.addCleanup(self.grid.options.pop, "security")
@@ -278,7 +339,9 @@ class Rights(unittest.TestCase):
         self.assert_denied(server.call("write", **DATA), "user keeper may not write")
         self.assert_denied(process.call("list"), "user keeper may not list")
         for connection in self.connect_to_both("node"):
-            self.assertIn("was revoked", connection.call("impersonate", **self.user_fields("root", serial="dead"))["message"])
+            self.assertIn(
+                "was revoked", connection.call("impersonate", **self.user_fields("root", serial="dead"))["message"]
+            )
 
     def test_a_gateway_is_disconnected_when_either_certificate_expires(self) -> None:
         authority = self.grid.authorities[self.grid.name]
@@ -294,6 +357,7 @@ class Rights(unittest.TestCase):
                     raise
                 raise Late(f"a certificate expired before the connections were made: {error}") from error
             self.assert_closed(*connections)
+
         with_short_timeout(self, check, 2)
 
     def test_a_gateway_is_listed_and_logged_with_its_user(self) -> None:
@@ -301,11 +365,24 @@ class Rights(unittest.TestCase):
         server, process = self.impersonate("bo")
         server.call("write", address=4096, data=b"via")
         process.call("list")
-        for line in ("op=log-in addr=0x0 len=0 status=OK", "op=write addr=0x1000 len=3 status=OK", "op=list-snapshots addr=0x0 len=0 status=PERMISSION_DENIED"):
-            wait_until(lambda line=line: f"{line} who=user/bo via=node/1\n" in path.read_text(encoding="utf-8"), what=line)
+        for line in (
+            "op=log-in addr=0x0 len=0 status=OK",
+            "op=write addr=0x1000 len=3 status=OK",
+            "op=list-snapshots addr=0x0 len=0 status=PERMISSION_DENIED",
+        ):
+            wait_until(
+                lambda line=line: f"{line} who=user/bo via=node/1\n" in path.read_text(encoding="utf-8"), what=line
+            )
         address = f"127.0.0.1:{server.socket.getsockname()[1]}"
-        listed = [one for one in json.loads(self.mcomp("root", "clients", "--json").stdout) if one["address"] == address and one["node"] == 0]
-        self.assertEqual([(one["user"], one["via"], one["grpc"], one["total"]["writes"]) for one in listed], [("user bo", "node 1", False, 1)])
+        listed = [
+            one
+            for one in json.loads(self.mcomp("root", "clients", "--json").stdout)
+            if one["address"] == address and one["node"] == 0
+        ]
+        self.assertEqual(
+            [(one["user"], one["via"], one["grpc"], one["total"]["writes"]) for one in listed],
+            [("user bo", "node 1", False, 1)],
+        )
         self.assertRegex(self.mcomp("root", "clients").stdout, rb"(?m)^user bo via node 1 ")
         self.assertEqual(self.mcomp("root", "clients", "end", "bo").returncode, 0)
         self.assert_closed(server)
@@ -317,40 +394,56 @@ class Rights(unittest.TestCase):
         inside, outside = {"address": 4088, "length": 8}, {"address": 4089, "length": 8}
         self.assertEqual(bo.call("read", **inside)["status"], "OK")
         self.assertEqual(bo.call("read", address=8192, length=8)["status"], "OK")
-        self.assert_denied(bo.call("read", **outside), 'user bo may not read 0x1000..0x1001', 'user "bo"', "mcomp.cfg:")
+        self.assert_denied(bo.call("read", **outside), "user bo may not read 0x1000..0x1001", 'user "bo"', "mcomp.cfg:")
         self.assert_denied(bo.call("read", address=4088, length=5000), "0x1000..0x2000")
         self.assert_denied(bo.call("multi", reads=[inside, outside]))
-        self.assert_denied(bo.call("multi", reads=[inside], writes=[{"address": 8190, "data": b"1234"}]), "write 0x2000..0x2002")
+        self.assert_denied(
+            bo.call("multi", reads=[inside], writes=[{"address": 8190, "data": b"1234"}]), "write 0x2000..0x2002"
+        )
         self.assertEqual(bo.call("multi", reads=[inside], writes=[{"address": 4096, "data": b"1234"}])["status"], "OK")
-        for items in ({"compares": [{"address": 4090, "expected": b"12345678"}]}, {"adds": [{"address": 4096, "delta": 1}]},
-                      {"adds": [{"address": 0, "delta": 1}]}, {"reads": [inside], "writes": [{"address": 0, "data": b"x"}]}):
+        for items in (
+            {"compares": [{"address": 4090, "expected": b"12345678"}]},
+            {"adds": [{"address": 4096, "delta": 1}]},
+            {"adds": [{"address": 0, "delta": 1}]},
+            {"reads": [inside], "writes": [{"address": 0, "data": b"x"}]},
+        ):
             self.assert_denied(bo.call("execute", items=items))
-        check = {"part": {"address": 4096, "length": 4096}, "dict_check": {"key": b"x"}}  # bo may write this range, but not read it
+        # bo may write this range, but not read it
+        check = {"part": {"address": 4096, "length": 4096}, "dict_check": {"key": b"x"}}
         self.assert_denied(self.connect("ana").call("execute_steps", items={"steps": [check] * 2}), "may not write")
         for steps, items in (([check], {"reads": [inside]}), ([check] * 2, {})):
             self.assert_denied(bo.call("execute_steps", items={"steps": steps, **items}))
         check["part"] = {"address": FAR, "length": 1 << 18}
-        self.assertEqual(self.connect("keeper").call("execute_steps", items={"steps": [check] * 2})["status"], "NOT_FOUND")
-        self.assert_denied(bo.call("fetch_add", address=4096, delta=0), "may not read")  # the result would reveal the old value
+        self.assertEqual(
+            self.connect("keeper").call("execute_steps", items={"steps": [check] * 2})["status"], "NOT_FOUND"
+        )
+        # the result would reveal the old value
+        self.assert_denied(bo.call("fetch_add", address=4096, delta=0), "may not read")
         self.assert_denied(bo.call("compare_and_swap", address=4096, expected=0, desired=0), "may not read")
         self.assertEqual(bo.call("read", address=FAR, length=0)["status"], "OK")
 
     def test_dropping_a_region_needs_the_right_to_clear_it(self) -> None:
-        """Dropping a region needs the right to write it, or the next client that needs the space would clear it on that user's behalf."""
+        """Dropping a region needs the right to write it, or the next client that needs the space would clear it on that
+        user's behalf."""
         self.assertEqual(self.mcomp("root", "region", "create", "ledger", "8KiB").returncode, 0)
         self.mcomp("root", "write", "ledger+5000", stdin=b"precious")
         done = self.mcomp("clerk", "region", "drop", "ledger")
         self.assertEqual(done.returncode, 1)
-        self.assertRegex(done.stderr, rb"region ledger stays, because its bytes would be cleared: user clerk may not write")
+        self.assertRegex(
+            done.stderr, rb"region ledger stays, because its bytes would be cleared: user clerk may not write"
+        )
         self.assertEqual(self.mcomp("root", "read", "ledger+5000", "8").stdout, b"precious")
         self.assertEqual(self.mcomp("root", "region", "drop", "ledger").returncode, 0)
 
     def test_denial_names_the_whole_region_directory(self) -> None:
-        """A denial names the whole directory, so that one change of mcomp.cfg is enough, whichever part a request reads first."""
+        """A denial names the whole directory, so that one change of mcomp.cfg is enough, whichever part a request reads
+        first."""
         bo = self.connect("bo", node=1)
-        self.assert_denied(bo.call("read", address=0x1ff000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000")
-        self.assert_denied(bo.call("write", address=0x1fef00, data=b"entry"), "may not write", "0x1f0000..0x200000")
-        self.assert_denied(bo.call("read", address=0x1effff, length=1), "0x1effff..0x1f0000")
+        self.assert_denied(
+            bo.call("read", address=0x1FF000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000"
+        )
+        self.assert_denied(bo.call("write", address=0x1FEF00, data=b"entry"), "may not write", "0x1f0000..0x200000")
+        self.assert_denied(bo.call("read", address=0x1EFFFF, length=1), "0x1effff..0x1f0000")
 
     def test_page_activity_needs_the_right_to_read_the_whole_page(self) -> None:
         """How often a page changes reveals information about all its bytes."""
@@ -367,8 +460,22 @@ class Rights(unittest.TestCase):
         self.assertIn("user ana", [one["user"] for one in seen["users"]])
         self.assertFalse(seen["partial"])
         self.assertTrue(hidden["partial"])
-        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s", "node_count"}
-        self.assertEqual({name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set())
+        kept = {
+            "grid",
+            "node",
+            "nodes",
+            "segment_size",
+            "segment_id",
+            "server",
+            "uptime_ms",
+            "partial",
+            "secure",
+            "certificate_end_s",
+            "node_count",
+        }
+        self.assertEqual(
+            {name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set()
+        )
         self.assertEqual(hidden["read"], {"count": 0, "errors": 0, "bytes": 0})
 
     # ---- other users' transactions ----
@@ -380,8 +487,9 @@ class Rights(unittest.TestCase):
         node = self.connect(who)
         opened = node.call("open_session", client=client)["open_session"]
         name = {"session": opened["session"], "lane": 0, "generation": opened["generation"], "sequence": 1}
-        response = node.call("prepare", id=name, items=items,
-                           participants=[{"node": 0, "id": name}, {"node": 1, "id": NAME}])
+        response = node.call(
+            "prepare", id=name, items=items, participants=[{"node": 0, "id": name}, {"node": 1, "id": NAME}]
+        )
         self.assertEqual(response["transaction"]["outcome"], 2, response)
         return node, name
 
@@ -389,12 +497,23 @@ class Rights(unittest.TestCase):
         ana, name = self.prepare("ana", b"a" * 16, {"reads": [{"address": 0, "length": 8}]})
         bo = self.connect("bo")
         later = {**name, "lane": 1}
-        for call, fields in (("resolve", {"id": name, "want_answer": True}), ("decide", {"id": name, "commit": True}), ("decide", {"id": name}),
-                             ("decide", {"id": later, "more": [name]}), ("resolve", {"id": later}),
-                             ("execute", {"id": later, "items": {"reads": [{"address": 0, "length": 8}]}})):
+        for call, fields in (
+            ("resolve", {"id": name, "want_answer": True}),
+            ("decide", {"id": name, "commit": True}),
+            ("decide", {"id": name}),
+            ("decide", {"id": later, "more": [name]}),
+            ("resolve", {"id": later}),
+            ("execute", {"id": later, "items": {"reads": [{"address": 0, "length": 8}]}}),
+        ):
             response = bo.call(call, **fields)
-            self.assertEqual((response["status"], response["transaction"]["outcome"], response["transaction"]["answer"]), ("OK", 4, b""), call)
-        self.assertEqual(bo.call("close_session", session=name["session"], generation=name["generation"])["status"], "OK")
+            self.assertEqual(
+                (response["status"], response["transaction"]["outcome"], response["transaction"]["answer"]),
+                ("OK", 4, b""),
+                call,
+            )
+        self.assertEqual(
+            bo.call("close_session", session=name["session"], generation=name["generation"])["status"], "OK"
+        )
         self.assertNotEqual(bo.call("open_session", client=b"a" * 16)["open_session"]["session"], name["session"])
         self.assertEqual(bo.call("list_transactions")["list_transactions"]["total"], 0)
         self.assertEqual(self.connect("watcher").call("list_transactions")["list_transactions"]["total"], 1)
@@ -412,7 +531,13 @@ class Rights(unittest.TestCase):
         owner = int.from_bytes(hashlib.sha256(b"user ana").digest()[:8], "little") | 1
         for lane, (who, status) in enumerate((("bo", "OK"), ("ana", "UNAVAILABLE"))):
             name = {"session": opened["session"], "lane": lane, "generation": opened["generation"], "sequence": 1}
-            prepare = wire.request("prepare", 99, id=name, participants=[{"node": 0, "id": name}], items={"writes": [{"address": 0, "data": b"l" * 4096}]})
+            prepare = wire.request(
+                "prepare",
+                99,
+                id=name,
+                participants=[{"node": 0, "id": name}],
+                items={"writes": [{"address": 0, "data": b"l" * 4096}]},
+            )
             before = watcher.call("status")["node_status"]["buffered_in"]
             self.connect(who).raw(prepare[:2048])
             wait_until(lambda before=before: watcher.call("status")["node_status"]["buffered_in"] > before)
@@ -427,7 +552,9 @@ class Rights(unittest.TestCase):
             self.assertEqual(done.stdout, b"")
             done = self.mcomp("eve", *arguments)
             self.assertNotEqual(done.returncode, 0)
-            self.assertIn(b'user "eve" has no rights: add  user "eve" { names = "eve:*"  quota = ', done.stdout + done.stderr)
+            self.assertIn(
+                b'user "eve" has no rights: add  user "eve" { names = "eve:*"  quota = ', done.stdout + done.stderr
+            )
         with wire.Connection(self.grid.port(), hello=False, tls=False) as plain:
             plain.send("status")
             self.assertEqual([response["status"] for response in plain.until_closed()], ["UNAUTHENTICATED"])
@@ -450,7 +577,10 @@ class Rights(unittest.TestCase):
         self.assertRegex(hints["snapshots"], "^not checked: .*snapshots = true")
         self.assertIn("1 not checked", hints["dictionaries"])
         self.assertIn(b"not checked, nor queues and logs", self.mcomp("nobody", "doctor").stdout)
-        self.assertRegex(self.mcomp("clerk", "top", "-n", "1").stdout, rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots")
+        self.assertRegex(
+            self.mcomp("clerk", "top", "-n", "1").stdout,
+            rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots",
+        )
         self.assertTrue(json.loads(self.mcomp("clerk", "--json", "top", "-n", "1").stdout)["nodes"][0]["partial"])
         self.assertEqual(json.loads(self.mcomp("clerk", "--json", "status").stdout)[0]["snapshot"]["state"], "up")
         self.assertRegex(self.mcomp("clerk", "region", "list").stdout, rb"dict/secret .* unknown: no right to read")
@@ -460,7 +590,16 @@ class Rights(unittest.TestCase):
             self.assertEqual(self.mcomp("clerk", command).returncode, 1, "4 would mean that a node is unreachable")
 
     def test_connecting_by_address_needs_no_configuration(self) -> None:
-        arguments = [program("mcomp"), "--connect", f"127.0.0.1:{self.grid.port(1)}", "--timeout", PATIENCE, "read", "0", "8"]
+        arguments = [
+            program("mcomp"),
+            "--connect",
+            f"127.0.0.1:{self.grid.port(1)}",
+            "--timeout",
+            PATIENCE,
+            "read",
+            "0",
+            "8",
+        ]
         environment = os.environ | self.certificates["bo"]
         done = subprocess.run(arguments, capture_output=True, env=environment, timeout=2 * PATIENCE_S, check=False)
         self.assertEqual((done.returncode, len(done.stdout)), (0, 8), done.stderr)
@@ -490,20 +629,34 @@ class Rights(unittest.TestCase):
         self.mcomp("bo", "write", "4096", stdin=b"x")
         self.mcomp("bo", "write", "0", stdin=b"x")
         for status in ("OK", "PERMISSION_DENIED"):
-            wait_until(lambda status=status: re.search(rf"op=write addr=0x\w+ len=1 status={status} who=user/bo\n", path.read_text(encoding="utf-8")))
+            wait_until(
+                lambda status=status: re.search(
+                    rf"op=write addr=0x\w+ len=1 status={status} who=user/bo\n", path.read_text(encoding="utf-8")
+                )
+            )
 
     def test_operation_log_records_logins_denials_and_fetches(self) -> None:
         """Logins, denials and fetches are logged even though ordinary reads are not."""
         path = pathlib.Path(self.grid.path("operations.log"))
         self.assertEqual(take(self.grid)["status"], "OK")
-        for who, arguments in (("bo", ["read", "0x4000", "8"]), ("eve", ["read", "0", "8"]), ("keeper", ["snapshot", "fetch", "newest",
-                                                                                              self.grid.path("copy")]),
-                               ("watcher", ["snapshot", "fetch", "newest", self.grid.path("stolen")])):
+        for who, arguments in (
+            ("bo", ["read", "0x4000", "8"]),
+            ("eve", ["read", "0", "8"]),
+            ("keeper", ["snapshot", "fetch", "newest", self.grid.path("copy")]),
+            ("watcher", ["snapshot", "fetch", "newest", self.grid.path("stolen")]),
+        ):
             self.mcomp(who, *arguments)
-        for line in ("op=log-in addr=0x0 len=0 status=OK who=user/bo", "op=read addr=0x4000 len=8 status=PERMISSION_DENIED who=user/bo",
-                     r"op=refuse addr=0x0 len=0 status=\w+ who=user/eve", r"op=fetch-snapshot addr=0x0 len=2097152 status=OK file=\S+\.mcsnap who=user/keeper",
-                     "op=(fetch|list)-snapshots? addr=0x0 len=0 status=PERMISSION_DENIED who=user/watcher"):
-            wait_until(lambda line=line: re.search(rf"client=127\.0\.0\.1:\d+ {line}\n", path.read_text(encoding="utf-8")), what=line)
+        for line in (
+            "op=log-in addr=0x0 len=0 status=OK who=user/bo",
+            "op=read addr=0x4000 len=8 status=PERMISSION_DENIED who=user/bo",
+            r"op=refuse addr=0x0 len=0 status=\w+ who=user/eve",
+            r"op=fetch-snapshot addr=0x0 len=2097152 status=OK file=\S+\.mcsnap who=user/keeper",
+            "op=(fetch|list)-snapshots? addr=0x0 len=0 status=PERMISSION_DENIED who=user/watcher",
+        ):
+            wait_until(
+                lambda line=line: re.search(rf"client=127\.0\.0\.1:\d+ {line}\n", path.read_text(encoding="utf-8")),
+                what=line,
+            )
         # One line, although the file was sent in many parts
         self.assertEqual(len(re.findall("op=fetch-snapshot .* who=user/keeper", path.read_text(encoding="utf-8"))), 1)
 
@@ -527,8 +680,13 @@ class Rights(unittest.TestCase):
         ana, bo, nobody = (self.connect(who) for who in ("ana", "bo", "nobody"))
         watch = bo.send("watch", address=0, length=8, seen=[1 << 60], wait_ms=60000)
         with self.acting_as("bo"):
-            watching = self.enterContext(subprocess.Popen([program("mcomp"), "-c", self.grid.config, "watch", "--json", "0", "8"],
-                                                          stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+            watching = self.enterContext(
+                subprocess.Popen(
+                    [program("mcomp"), "-c", self.grid.config, "watch", "--json", "0", "8"],
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                )
+            )
         self.addCleanup(watching.kill)
         assert watching.stdout
         self.assertEqual(json.loads(watching.stdout.readline())["event"], "begin")
@@ -551,7 +709,11 @@ class Rights(unittest.TestCase):
         self.addCleanup(self.reload, USERS, "users have rights")
         with Exchange(self.grid, who=self.certificates["keeper"]) as process:
             self.assertEqual(process.call("list")["status"], "OK")
-            self.reload({name: text for name, text in USERS.items() if name != "keeper"}, "users have rights", daemons=self.grid.servers.values())
+            self.reload(
+                {name: text for name, text in USERS.items() if name != "keeper"},
+                "users have rights",
+                daemons=self.grid.servers.values(),
+            )
             done = self.mcomp("keeper", "snapshot", "fetch", "newest", self.grid.path("stolen"))
             self.assertNotEqual(done.returncode, 0)
             self.assertRegex(done.stderr, b'user "keeper" has no rights')
@@ -563,11 +725,18 @@ class Rights(unittest.TestCase):
         authority.admin("lost")
         certificate = authority.certificate("admin-lost")
         self.certificates["lost"] = certificate.environment()
-        serial = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", certificate.cert], capture_output=True, text=True, check=True).stdout
+        serial = subprocess.run(
+            ["openssl", "x509", "-noout", "-serial", "-in", certificate.cert],
+            capture_output=True,
+            text=True,
+            check=True,
+        ).stdout
         self.addCleanup(self.reload, USERS, "users have rights")
         lost, root = self.connect("lost"), self.connect("root")
         self.assertEqual(lost.call("read", address=0, length=8)["status"], "OK")
-        self.grid.options["security"] = f'{self.grid.security(self.grid.name)}  revoked = "1, {serial.strip().partition("=")[2]}"'
+        self.grid.options["security"] = (
+            f'{self.grid.security(self.grid.name)}  revoked = "1, {serial.strip().partition("=")[2]}"'
+        )
         self.addCleanup(self.grid.options.pop, "security")
         self.reload(USERS, "users have rights")
         self.assertEqual(lost.until_closed(), [])
@@ -577,7 +746,10 @@ class Rights(unittest.TestCase):
 
     def test_waiting_write_is_dropped_when_its_right_is_revoked(self) -> None:
         extra = {name: text for name, text in USERS.items() if name != "bo"}
-        for users, responses in ((extra, []), (extra | {"bo": 'read = "0..4KiB"'}, ["UNAVAILABLE", "PERMISSION_DENIED"])):
+        for users, responses in (
+            (extra, []),
+            (extra | {"bo": 'read = "0..4KiB"'}, ["UNAVAILABLE", "PERMISSION_DENIED"]),
+        ):
             with self.subTest(users.get("bo", "gone")):
                 self.revoke_during_waiting_write(users, responses)
 
@@ -603,7 +775,7 @@ class Rights(unittest.TestCase):
         """Takes the lock as ana. Returns the connection and the fields that identify the ticket."""
         self.addCleanup(self.reload, USERS, "users have rights")
         ana, ticket = self.connect("ana"), {"address": address, "owner": os.urandom(16), "ticket": 1}
-        self.assertTrue(ana.call("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)["take"]["taken"])
+        self.assertTrue(ana.call("take", **ticket, lease_ms=30000, wait_ms=0xFFFFFFFF)["take"]["taken"])
         return ana, ticket
 
     def test_a_lock_is_lost_with_the_right_to_it(self) -> None:
@@ -611,8 +783,12 @@ class Rights(unittest.TestCase):
         self.assertTrue(ana.call("take", **ticket | {"address": 8, "ticket": 2})["take"]["taken"])
         root = self.connect("root")
         self.reload(USERS | {"ana": 'read = "all"  write = "0..1KiB"'}, "users have rights")
-        self.assertEqual(wait_until(lambda: ana.call("keep_owner", owner=ticket["owner"])["keep_owner"].get("lost")), [1])
-        self.assertTrue(root.call("take", address=2048, owner=os.urandom(16), ticket=1, wait_ms=0xffffffff)["take"]["taken"])
+        self.assertEqual(
+            wait_until(lambda: ana.call("keep_owner", owner=ticket["owner"])["keep_owner"].get("lost")), [1]
+        )
+        self.assertTrue(
+            root.call("take", address=2048, owner=os.urandom(16), ticket=1, wait_ms=0xFFFFFFFF)["take"]["taken"]
+        )
         self.assertTrue(ana.call("release", **ticket | {"address": 8, "ticket": 2})["release"]["held"])
 
     def test_other_requests_do_not_keep_a_forbidden_lock(self) -> None:
@@ -625,13 +801,18 @@ class Rights(unittest.TestCase):
             ana = self.connect("ana")
             ana.call("take", **ticket | {"address": 16, "ticket": 2}, lease_ms=1000)
             return bool(root.call("take", address=2056, owner=owner, ticket=1)["take"].get("taken"))
+
         wait_until(is_free, what="the lock to be revoked")
 
     def test_a_waiting_request_for_a_forbidden_lock_is_dropped(self) -> None:
         self.addCleanup(self.reload, USERS, "users have rights")
-        root, ana, ticket = self.connect("root"), self.connect("ana"), {"address": 2064, "owner": os.urandom(16), "ticket": 1}
+        root, ana, ticket = (
+            self.connect("root"),
+            self.connect("ana"),
+            {"address": 2064, "owner": os.urandom(16), "ticket": 1},
+        )
         self.assertTrue(root.call("take", **ticket, lease_ms=30000)["take"]["taken"])
-        ana.send("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)
+        ana.send("take", **ticket, lease_ms=30000, wait_ms=0xFFFFFFFF)
         wait_until(lambda: root.call("holders", address=2064)["holders"].get("waiting"))
         self.reload(USERS | {"ana": 'read = "all"'}, "users have rights", daemons=(self.grid.servers[0],))
         self.assertEqual(ana.receive()["status"], "UNAVAILABLE")
@@ -656,7 +837,9 @@ class Gateways(unittest.TestCase):
 
             def impersonate(user: str) -> tuple[wire.Connection, str]:
                 connection = self.enterContext(wire.Connection(grid.port(), tls=True, environment=node))
-                return connection, connection.call("impersonate", identity=f"mcomp://{grid.name}/{user}", serial="1", expiry_s=1 << 40)["status"]
+                return connection, connection.call(
+                    "impersonate", identity=f"mcomp://{grid.name}/{user}", serial="1", expiry_s=1 << 40
+                )["status"]
 
             admitted = [impersonate("user/ana") for _ in range(4)]
             self.assertEqual([status for _, status in admitted], ["OK"] * 4)
@@ -669,11 +852,23 @@ class Gateways(unittest.TestCase):
             self.assertEqual(impersonate("admin/root")[1], "OK")
 
     def test_without_security_a_gateway_cannot_administer(self) -> None:
-        with Grid(snapd=True, tls=False, oplog='file = "operations.log"') as grid, wire.Connection(grid.port(), tls=False) as server, Exchange(grid) as process:
-            self.assertEqual([server.call("impersonate")["status"], process.call("impersonate")["status"]], ["OK", "OK"])
+        with (
+            Grid(snapd=True, tls=False, oplog='file = "operations.log"') as grid,
+            wire.Connection(grid.port(), tls=False) as server,
+            Exchange(grid) as process,
+        ):
+            self.assertEqual(
+                [server.call("impersonate")["status"], process.call("impersonate")["status"]], ["OK", "OK"]
+            )
             self.assertEqual([server.call("write", **DATA)["status"], process.call("list")["status"]], ["OK", "OK"])
-            self.assertEqual([server.call("restore_begin", restore_id=1)["status"], process.call("cut", round=1)["status"]], ["PERMISSION_DENIED"] * 2)
-            wait_until(lambda: "len=8 status=OK via=gateway\n" in pathlib.Path(grid.path("operations.log")).read_text(encoding="utf-8"))
+            self.assertEqual(
+                [server.call("restore_begin", restore_id=1)["status"], process.call("cut", round=1)["status"]],
+                ["PERMISSION_DENIED"] * 2,
+            )
+            wait_until(
+                lambda: "len=8 status=OK via=gateway\n"
+                in pathlib.Path(grid.path("operations.log")).read_text(encoding="utf-8")
+            )
 
 
 class WaitingReaders(unittest.TestCase):
@@ -684,8 +879,14 @@ class WaitingReaders(unittest.TestCase):
             grid.start()
             grid.mcomp("log", "append", "events", "first")
             environment = os.environ | grid.authorities[grid.name].user("bo").environment()
-            reader = self.enterContext(subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "log", "read", "events", "--follow"],
-                                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment))
+            reader = self.enterContext(
+                subprocess.Popen(
+                    [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "log", "read", "events", "--follow"],
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                    env=environment,
+                )
+            )
             self.addCleanup(reader.kill)
             assert reader.stdout
             self.assertEqual(reader.stdout.readline(), b"first\n")
@@ -698,8 +899,16 @@ class Nodes(unittest.TestCase):
     def test_a_backup_closes_the_connection_of_a_revoked_certificate(self) -> None:
         with Pairs(nodes=1, tls=True) as grid, wire.Connection(grid.second_port(), hello=False, tls=True) as connection:
             self.assertEqual(connection.call("status")["status"], "OK")
-            serial = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", os.environ["MCOMP_CERT"]], capture_output=True, text=True,
-                                    check=True).stdout.strip().partition("=")[2]
+            serial = (
+                subprocess.run(
+                    ["openssl", "x509", "-noout", "-serial", "-in", os.environ["MCOMP_CERT"]],
+                    capture_output=True,
+                    text=True,
+                    check=True,
+                )
+                .stdout.strip()
+                .partition("=")[2]
+            )
             grid.write_config(security=f'{grid.security(grid.name)}  revoked = "{serial}"')
             grid.seconds[0].kill(signal.SIGHUP)
             wait_until(lambda: "mod=secure op=reload" in grid.seconds[0].log())

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A grid with a security section: everything works over TLS, and unauthenticated clients get only a helpful error."""
+
 import contextlib
 import http.client
 import json
@@ -24,15 +25,21 @@ from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context
 
 PENDING_MAX = 512  # the limit of pending handshakes in src/net/daemon/tls_accept.h
-RESERVED = 8     # connections reserved for administrators beyond max_connections
+RESERVED = 8  # connections reserved for administrators beyond max_connections
 
 
 def mcomp(config: str, *arguments: str, certificate: Certificate | None = None, **variables: str) -> tuple[int, str]:
     """Runs mcomp with this certificate, or with only these variables. Returns its exit code and output."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
     environment |= (certificate.environment() if certificate else {}) | variables
-    done = subprocess.run([program("mcomp"), "-c", config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, timeout=2 * PATIENCE_S,
-                          env=environment, check=False)
+    done = subprocess.run(
+        [program("mcomp"), "-c", config, "--timeout", PATIENCE, *arguments],
+        capture_output=True,
+        text=True,
+        timeout=2 * PATIENCE_S,
+        env=environment,
+        check=False,
+    )
     return done.returncode, done.stdout + done.stderr
 
 
@@ -53,7 +60,10 @@ class Secured(unittest.TestCase):
 
     def wait_for_log(self, node: int, *words: str) -> None:
         """Waits for a line with all these words in the server's log."""
-        wait_until(lambda: any(all(word in line for word in words) for line in self.grid.servers[node].log().splitlines()), what=f"a line with {words}")
+        wait_until(
+            lambda: any(all(word in line for word in words) for line in self.grid.servers[node].log().splitlines()),
+            what=f"a line with {words}",
+        )
 
     def test_everything_works(self) -> None:
         k = 1 << 20
@@ -81,8 +91,12 @@ class Secured(unittest.TestCase):
         self.assertIn("only connections with TLS", response.read().decode())
 
     def test_alive_endpoint_needs_no_certificate(self) -> None:
-        for method, path, expected in (("GET", "/alive", (200, "alive\n")), ("HEAD", "/alive", (200, "")), ("POST", "/alive", (403, None)),
-                                       ("GET", "/alive/metrics", (403, None))):
+        for method, path, expected in (
+            ("GET", "/alive", (200, "alive\n")),
+            ("HEAD", "/alive", (200, "")),
+            ("POST", "/alive", (403, None)),
+            ("GET", "/alive/metrics", (403, None)),
+        ):
             client = http.client.HTTPConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S)
             client.request(method, path)
             response = client.getresponse()
@@ -92,7 +106,8 @@ class Secured(unittest.TestCase):
 
     def test_clients_without_tls(self) -> None:
         with Connection(self.grid.port(), hello=False, tls=False) as old:
-            response = old.call("hello", protocol_version=1, client="old")  # the response has the Hello's id, so every client shows its message
+            # the response has the Hello's id, so every client shows its message
+            response = old.call("hello", protocol_version=1, client="old")
             self.assertEqual(response["status"], "UNAUTHENTICATED")
             self.assertIn("section security", response["message"])
             self.assertRaises(Closed, old.receive)
@@ -116,11 +131,16 @@ class Secured(unittest.TestCase):
     def test_certificates_that_the_server_refuses(self) -> None:
         odd = Authority(self.grid.path("odd"), self.grid.name)
         stranger = odd.admin("stranger")
-        self.assert_refused(Certificate(stranger.cert, stranger.key, self.authority.ca), "admin stranger", "not issued by the authority")
+        self.assert_refused(
+            Certificate(stranger.cert, stranger.key, self.authority.ca), "admin stranger", "not issued by the authority"
+        )
         self.assert_refused(self.authority.user("nobody"), "nobody", "has no rights")
 
     def test_client_rejects_its_own_expired_certificate(self) -> None:
-        for days, words in (((-9, -2), ("expired at", "mcomp cert admin late")), ((2, 9), ("not valid before", "the clock"))):
+        for days, words in (
+            ((-9, -2), ("expired at", "mcomp cert admin late")),
+            ((2, 9), ("not valid before", "the clock")),
+        ):
             certificate = self.authority.admin("late", first_day=days[0], last_day=days[1])
             code, text = mcomp(self.grid.config, "read", "0", "1", certificate=certificate)
             self.assertNotEqual(code, 0)
@@ -160,7 +180,10 @@ class Renewal(unittest.TestCase):
             authority, server = grid.authorities[grid.name], grid.servers[0]
 
             def serial() -> str:
-                with socket.create_connection(("127.0.0.1", grid.port())) as plain, tls_context().wrap_socket(plain) as wrapped:
+                with (
+                    socket.create_connection(("127.0.0.1", grid.port())) as plain,
+                    tls_context().wrap_socket(plain) as wrapped,
+                ):
                     return wrapped.getpeercert()["serialNumber"]
 
             def reload(words: str) -> None:
@@ -217,6 +240,7 @@ class Renewal(unittest.TestCase):
 
 class CuttingProxy(socketserver.ThreadingTCPServer):
     """A proxy to a node. It closes the i-th connection after forwarding ends[i] bytes from the node."""
+
     daemon_threads = True
 
     def __init__(self, port: int, *ends: int) -> None:
@@ -242,9 +266,12 @@ class CuttingProxy(socketserver.ThreadingTCPServer):
 
 class LongResponses(unittest.TestCase):
     def test_long_responses_arrive_completely(self) -> None:
-        """With several long responses in flight, the client is not woken for each packet. It must still wake for the last bytes, and for a closed
-        connection."""
-        with Grid(nodes=1, segment_size="16MiB", tls=True) as grid, CuttingProxy(grid.port(), 100000, 800000, (3 << 20) + 1) as cuts:
+        """With several long responses in flight, the client is not woken for each packet. It must still wake for the
+        last bytes, and for a closed connection."""
+        with (
+            Grid(nodes=1, segment_size="16MiB", tls=True) as grid,
+            CuttingProxy(grid.port(), 100000, 800000, (3 << 20) + 1) as cuts,
+        ):
             long = os.urandom((9 << 20) + 12345)
             grid.mcomp("load", "-", "4096", stdin=long)
             config = grid.path("cuts.cfg")
@@ -252,13 +279,20 @@ class LongResponses(unittest.TestCase):
                 out.write(file.read().replace(f":{grid.port()}", f":{cuts.server_address[1]}"))
 
             def run(*words: str) -> bytes:
-                return subprocess.run([program("mcomp"), "-c", config, "--timeout", PATIENCE, *words], stdout=subprocess.PIPE, timeout=2 * PATIENCE_S,
-                                      env={**os.environ, "MCOMP_UNIX": "no"}, check=True).stdout
+                return subprocess.run(
+                    [program("mcomp"), "-c", config, "--timeout", PATIENCE, *words],
+                    stdout=subprocess.PIPE,
+                    timeout=2 * PATIENCE_S,
+                    env={**os.environ, "MCOMP_UNIX": "no"},
+                    check=True,
+                ).stdout
 
             self.assertEqual(run("save", "4096", str(len(long)), "-"), long)
             self.assertEqual(cuts.ends, [])
             cuts.ends = [100000, 800000]
-            report = json.loads(run("bench", "--json", "--seconds", "0.1", "--size", "1MiB", "--connections", "1", "--depth", "4"))
+            report = json.loads(
+                run("bench", "--json", "--seconds", "0.1", "--size", "1MiB", "--connections", "1", "--depth", "4")
+            )
             self.assertEqual((report["errors"], cuts.ends), (0, []))
             cuts.shutdown()
 
@@ -266,13 +300,20 @@ class LongResponses(unittest.TestCase):
 class Stalled(unittest.TestCase):
     def test_partial_record_counts_as_a_partial_frame(self) -> None:
         """A client that stalls in the middle of a TLS record is disconnected. An idle client is not."""
-        with Grid(nodes=1, tls=True, server='stall_timeout = "1s"') as grid, Connection(grid.port(), tls=True) as idle, \
-                Connection(grid.port(), tls=True) as half, socket.socket(fileno=os.dup(half.socket.fileno())) as below:
+        with (
+            Grid(nodes=1, tls=True, server='stall_timeout = "1s"') as grid,
+            Connection(grid.port(), tls=True) as idle,
+            Connection(grid.port(), tls=True) as half,
+            socket.socket(fileno=os.dup(half.socket.fileno())) as below,
+        ):
             below.sendall(b"\x17\x03\x03\x40\x00")  # a TLS record header that announces 16 KiB
             self.assertEqual(half.until_closed(), [])
             wait_until(lambda: "half a frame" in grid.servers[0].log())
             self.assertEqual(idle.call("read", address=0, length=1)["status"], "OK")
-            with Connection(grid.port(), tls=True) as wrong, socket.socket(fileno=os.dup(wrong.socket.fileno())) as below:
+            with (
+                Connection(grid.port(), tls=True) as wrong,
+                socket.socket(fileno=os.dup(wrong.socket.fileno())) as below,
+            ):
                 below.sendall(b"\x17\x03\x03\x00\x20" + bytes(32))  # a record that fails authentication
                 with self.assertRaisesRegex(ssl.SSLError, "(?i)bad.record.mac"):
                     wrong.until_closed()
@@ -281,18 +322,24 @@ class Stalled(unittest.TestCase):
 
 class Memory(unittest.TestCase):
     def test_tls_buffers_are_limited_to_their_share(self) -> None:
-        """Recently active connections stay within the memory share for TLS buffers. Those that stall in the middle of a record are closed when it is
-        exceeded."""
+        """Recently active connections stay within the memory share for TLS buffers. Those that stall in the middle of a
+        record are closed when it is exceeded."""
         share = (1 << 20) // 4
         port = Port()
         self.addCleanup(port.close)
-        with Grid(nodes=1, tls=True, start=False, server='max_message = "64KiB" max_buffers = "1MiB" stall_timeout = "1h"') as grid, \
-                contextlib.ExitStack() as stack:
+        with (
+            Grid(
+                nodes=1, tls=True, start=False, server='max_message = "64KiB" max_buffers = "1MiB" stall_timeout = "1h"'
+            ) as grid,
+            contextlib.ExitStack() as stack,
+        ):
             server = grid.servers[0] = grid.launch(0, [f"--metrics-port={port.number}"])
             server.wait_notice("READY=1")
 
             def buffers() -> int:
-                client = http.client.HTTPSConnection("127.0.0.1", port.number, timeout=PATIENCE_S, context=tls_context())
+                client = http.client.HTTPSConnection(
+                    "127.0.0.1", port.number, timeout=PATIENCE_S, context=tls_context()
+                )
                 client.request("GET", "/metrics")
                 found = re.search(r"(?m)^mcomp_buffered_tls_bytes (\d+)$", client.getresponse().read().decode())
                 client.close()
@@ -325,7 +372,7 @@ class Misconfiguration(unittest.TestCase):
             authority.issue("node-0", "node/1")
             self.assertIn("is the certificate of node 1, not of node 0", grid.run().stderr)
             authority.issue("node-0", "node/0", grid="other")
-            self.assertIn('is for grid', grid.run().stderr)
+            self.assertIn("is for grid", grid.run().stderr)
 
     def test_intermediate_ca_is_sent_but_no_root(self) -> None:
         with Grid(tls=True, start=False) as grid:
@@ -335,20 +382,33 @@ class Misconfiguration(unittest.TestCase):
             admin = grid.authorities[grid.name].certificate("admin-test")
             code, output = mcomp(grid.config, "read", "0", "8", certificate=Certificate(admin.cert, admin.key, root.ca))
             self.assertEqual(code, 0, output)
-            shown = subprocess.run(["openssl", "s_client", "-showcerts", "-connect", f"127.0.0.1:{grid.port()}"], stdin=subprocess.DEVNULL,
-                                   capture_output=True, errors="replace", timeout=PATIENCE_S, check=False).stdout
+            shown = subprocess.run(
+                ["openssl", "s_client", "-showcerts", "-connect", f"127.0.0.1:{grid.port()}"],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                errors="replace",
+                timeout=PATIENCE_S,
+                check=False,
+            ).stdout
             self.assertEqual(re.findall(r"^ *\d s:CN ?= ?(.*)", shown, re.MULTILINE), ["node/0", f"{grid.name} CA"])
 
     def test_client_rejects_a_node_from_another_ca(self) -> None:
         with Grid(nodes=1, tls=True, start=False) as grid:
             authority = grid.authorities[grid.name]
             grid.start()
-            for odd, words, log in ((Authority(grid.path("odd"), grid.name).ca, "node 0 was not issued by the authority", "ca.crt"),):
+            for odd, words, log in (
+                (Authority(grid.path("odd"), grid.name).ca, "node 0 was not issued by the authority", "ca.crt"),
+            ):
                 certificate = authority.certificate("admin-test")
-                code, text = mcomp(grid.config, "read", "0", "1", certificate=Certificate(certificate.cert, certificate.key, odd))
+                code, text = mcomp(
+                    grid.config, "read", "0", "1", certificate=Certificate(certificate.cert, certificate.key, odd)
+                )
                 self.assertNotEqual(code, 0)
                 self.assertIn(words, text)
-                wait_until(lambda log=log: re.search(rf"op=refuse client=127\.0\.0\.1:\d+ .*{log}", grid.servers[0].log()), what=log)
+                wait_until(
+                    lambda log=log: re.search(rf"op=refuse client=127\.0\.0\.1:\d+ .*{log}", grid.servers[0].log()),
+                    what=log,
+                )
 
     def test_client_with_tls_does_not_switch_to_the_unix_socket(self) -> None:
         """A node without TLS that runs behind a TLS proxy may advertise its Unix socket."""
@@ -359,17 +419,34 @@ class Misconfiguration(unittest.TestCase):
             node = grid.authorities[grid.name].certificate("node-0")
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(node.cert, node.key)
-            with socket.create_server(("127.0.0.1", grid.port())) as port, \
-                    subprocess.Popen([program("mcomp"), "-c", grid.config, "write", "0", "--text", "secret"], stderr=subprocess.DEVNULL,
-                                     env={**os.environ, "MCOMP_UNIX": "yes"}) as client:
+            with (
+                socket.create_server(("127.0.0.1", grid.port())) as port,
+                subprocess.Popen(
+                    [program("mcomp"), "-c", grid.config, "write", "0", "--text", "secret"],
+                    stderr=subprocess.DEVNULL,
+                    env={**os.environ, "MCOMP_UNIX": "yes"},
+                ) as client,
+            ):
                 port.settimeout(PATIENCE_S)
                 connection, (_, client_port) = port.accept()
                 with context.wrap_socket(connection, server_side=True) as secure:
                     request = secure.recv(4096)
-                    hello = decode("Request", memoryview(request[take_varint(request, 0)[1]:]))
-                    response = {"protocol_version": 1, "grid": grid.name, "segment_size": 1 << 20, "nodes": 1, "max_message": 1 << 20, "max_in_flight": 9,
-                              "segment_id": 1, "unix_socket": number, "unix_key": 1, "client_port": client_port}
-                    secure.sendall(frame(encode("Response", {"id": hello["id"], "status": STATUS["OK"], "hello": response})))
+                    hello = decode("Request", memoryview(request[take_varint(request, 0)[1] :]))
+                    response = {
+                        "protocol_version": 1,
+                        "grid": grid.name,
+                        "segment_size": 1 << 20,
+                        "nodes": 1,
+                        "max_message": 1 << 20,
+                        "max_in_flight": 9,
+                        "segment_id": 1,
+                        "unix_socket": number,
+                        "unix_key": 1,
+                        "client_port": client_port,
+                    }
+                    secure.sendall(
+                        frame(encode("Response", {"id": hello["id"], "status": STATUS["OK"], "hello": response}))
+                    )
                     self.assertIn(b"secret", secure.recv(4096))
                 client.kill()
 
@@ -378,22 +455,32 @@ class Misconfiguration(unittest.TestCase):
             config = grid.path("secure.cfg")
             with open(grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as out:
                 out.write(file.read() + "security { }\n")
-            code, text = mcomp(config, "read", "0", "1", certificate=Authority(grid.path("tls"), grid.name).admin("test"))
+            code, text = mcomp(
+                config, "read", "0", "1", certificate=Authority(grid.path("tls"), grid.name).admin("test")
+            )
             self.assertNotEqual(code, 0)
             self.assertIn("answers without TLS", text)
-            wait_until(lambda: "the client speaks TLS, and this node does not" in grid.servers[0].log(), what="a line in the log")
+            wait_until(
+                lambda: "the client speaks TLS, and this node does not" in grid.servers[0].log(),
+                what="a line in the log",
+            )
 
 
 class PendingHandshakes(unittest.TestCase):
     def test_stalled_handshakes_are_evicted(self) -> None:
-        """One address opens more stalled handshakes than the acceptor holds. Other clients still connect, pending connections do not count towards
-        max_connections, and a slow client from another address keeps its full handshake timeout."""
-        with Grid(nodes=1, tls=True, server="max_connections = 2") as grid, socket.create_connection(("127.0.0.1", grid.port())) as slow:
+        """One address opens more stalled handshakes than the acceptor holds. Other clients still connect, pending
+        connections do not count towards max_connections, and a slow client from another address keeps its full
+        handshake timeout."""
+        with (
+            Grid(nodes=1, tls=True, server="max_connections = 2") as grid,
+            socket.create_connection(("127.0.0.1", grid.port())) as slow,
+        ):
             hello = ssl.MemoryBIO()
             half = tls_context().wrap_bio(ssl.MemoryBIO(), hello)
             self.assertRaises(ssl.SSLWantReadError, half.do_handshake)
             beginning = hello.read()
-            Connection(grid.port(), tls=True).close()  # ensures that the acceptor has registered `slow`, which is only protected from then on
+            # ensures that the acceptor has registered `slow`, which is only protected from then on
+            Connection(grid.port(), tls=True).close()
             crowd = []
             for number in range(PENDING_MAX + 40):
                 crowd.append(socket.create_connection(("127.0.0.1", grid.port()), source_address=("127.0.1.1", 0)))
@@ -410,7 +497,10 @@ class PendingHandshakes(unittest.TestCase):
                 with contextlib.ExitStack() as stack:
                     for _ in range(RESERVED):
                         stack.enter_context(Connection(grid.port(), tls=True))
-                    self.assertIn("max_connections", stack.enter_context(Connection(grid.port(), hello=False, tls=True)).receive()["message"])
+                    self.assertIn(
+                        "max_connections",
+                        stack.enter_context(Connection(grid.port(), hello=False, tls=True)).receive()["message"],
+                    )
             for stranger in crowd:
                 stranger.close()
 
@@ -418,7 +508,10 @@ class PendingHandshakes(unittest.TestCase):
         def has_low_priority() -> bool:
             pid, values = grid.servers[0].pid, []
             for task in os.listdir(f"/proc/{pid}/task"):
-                with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/comm", encoding="latin-1") as name:
+                with (
+                    contextlib.suppress(FileNotFoundError, ProcessLookupError),
+                    open(f"/proc/{pid}/task/{task}/comm", encoding="latin-1") as name,
+                ):
                     if name.read() == "door\n":
                         values.append(os.getpriority(os.PRIO_PROCESS, int(task)))
             return max(values) > os.getpriority(os.PRIO_PROCESS, pid)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Copying snapshot files between machines, for nodes with separate directories and with a shared one."""
+
 import contextlib
 import json
 import os
@@ -135,9 +136,17 @@ class Copies(unittest.TestCase):
             self.assertEqual(status(grid)["files_without_copy"], 1)
             self.assertIn(grid.snapshot_directory(1), status(grid)["copy_problem"])
             for command in (("snapshot", "status"), ("doctor",)):
-                self.assertIn("1 snapshots are on too few nodes" if command[0] == "snapshot" else "1 are on too few nodes",
-                              grid.mcomp(*command, check=False).stdout.decode())
-            self.assertEqual((grid.snapshot_names(0), json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"]), ([name], 1))
+                self.assertIn(
+                    "1 snapshots are on too few nodes" if command[0] == "snapshot" else "1 are on too few nodes",
+                    grid.mcomp(*command, check=False).stdout.decode(),
+                )
+            self.assertEqual(
+                (
+                    grid.snapshot_names(0),
+                    json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"],
+                ),
+                ([name], 1),
+            )
             os.unlink(grid.snapshot_directory(1))
             wait_until(lambda: grid.snapshot_names(1) == [name], what="the copy")
             wait_until(lambda: not status(grid)["copy_problem"], what="the leader to know that all is well")
@@ -157,10 +166,20 @@ class Copies(unittest.TestCase):
             name = self.take(grid)
             path = os.path.join(grid.path("snapshots"), name)
             before = os.stat(path)
-            wait_until(lambda: status(grid)["files_without_copy"] == 0, what="the leader to know that there is nothing to copy")
+            wait_until(
+                lambda: status(grid)["files_without_copy"] == 0, what="the leader to know that there is nothing to copy"
+            )
             header = {**File(path).header, "padding": b""}
             with Exchange(grid, 1) as exchange:
-                answer = exchange.call("copy", node=0, name=name, bytes=before.st_size, header=header, inode=before.st_ino, changed_ns=before.st_mtime_ns)
+                answer = exchange.call(
+                    "copy",
+                    node=0,
+                    name=name,
+                    bytes=before.st_size,
+                    header=header,
+                    inode=before.st_ino,
+                    changed_ns=before.st_mtime_ns,
+                )
             self.assertEqual(answer["copy"]["outcome"], SHARED)
             after = os.stat(path)
             self.assertEqual((before.st_ino, before.st_mtime_ns), (after.st_ino, after.st_mtime_ns))
@@ -173,7 +192,9 @@ class Copies(unittest.TestCase):
             with Exchange(grid, 0) as exchange:
                 for wrong in ("", "../mcomp.cfg", f"../snapshots/{name}", name + ".tmp", f"x{name}"):
                     self.assertEqual(exchange.call("pull_file", name=wrong)["status"], "INVALID_ARGUMENT", wrong)
-                    self.assertEqual(exchange.call("copy", node=1, name=wrong, header=header)["status"], "INVALID_ARGUMENT", wrong)
+                    self.assertEqual(
+                        exchange.call("copy", node=1, name=wrong, header=header)["status"], "INVALID_ARGUMENT", wrong
+                    )
                 self.assertEqual(exchange.call("copy", node=1, name=name)["status"], "INVALID_ARGUMENT")
                 self.assertEqual(exchange.call("copy", node=0, name=name, header=header)["status"], "INVALID_ARGUMENT")
                 self.assertEqual(exchange.call("copy", node=2, name=name, header=header)["status"], "INVALID_ARGUMENT")
@@ -198,8 +219,15 @@ class ByName(unittest.TestCase):
         here, temporary = grid.path("here"), grid.path("temporary")
         for directory in (here, temporary):
             os.makedirs(directory, exist_ok=True)
-        done = subprocess.run([program("mcomp"), "-c", grid.config, *map(str, arguments)], cwd=here, env={**os.environ, "TMPDIR": temporary},
-                              stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE_S, check=False)
+        done = subprocess.run(
+            [program("mcomp"), "-c", grid.config, *map(str, arguments)],
+            cwd=here,
+            env={**os.environ, "TMPDIR": temporary},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=PATIENCE_S,
+            check=False,
+        )
         self.assertEqual(done.returncode, code, done.stderr)
         self.assertEqual(os.listdir(temporary), [])
         return done
@@ -257,11 +285,17 @@ class ByName(unittest.TestCase):
             name = self.take(grid, b"one")
             missing = name.replace("-0000", "-00ff")
             self.assertIn(b"(asked: 0, 1, 2)", self.mcomp(grid, "snapshot", "show", missing, code=1).stderr)
-            self.assertIn(b"snapshot of grid " + grid.name.encode(), self.mcomp(grid, "snapshot", "show", "x" + name, code=1).stderr)
+            self.assertIn(
+                b"snapshot of grid " + grid.name.encode(),
+                self.mcomp(grid, "snapshot", "show", "x" + name, code=1).stderr,
+            )
             self.assertIn(b"none.mcsnap", self.mcomp(grid, "snapshot", "show", "none.mcsnap", code=1).stderr)
             self.mcomp(grid, "--json", "snapshot", "fetch", name, "-", code=2)
             for path in ("none/", "none/file"):  # reported before anything is fetched
-                self.assertIn(b"cannot create a file in folder", self.mcomp(grid, "snapshot", "fetch", missing, grid.path(path), code=1).stderr)
+                self.assertIn(
+                    b"cannot create a file in folder",
+                    self.mcomp(grid, "snapshot", "fetch", missing, grid.path(path), code=1).stderr,
+                )
             grid.kill_snapd(2)
             self.assertIn(b"node 2 ", self.mcomp(grid, "snapshot", "show", missing, code=4).stderr)
             done = self.mcomp(grid, "snapshot", "show", "newest")
@@ -269,8 +303,8 @@ class ByName(unittest.TestCase):
 
 
 class FakeSource:
-    """A fake snapshot process for node 0 that serves one file. answers(address) returns the body of the response to a PullFile, or None to close the
-    connection. `header` is the file's header."""
+    """A fake snapshot process for node 0 that serves one file. answers(address) returns the body of the response to a
+    PullFile, or None to close the connection. `header` is the file's header."""
 
     def __init__(self, grid, answers, header=None):
         self.answers = answers
@@ -322,7 +356,7 @@ class FakeSource:
             if not more:
                 return False
             data += more
-        request = decode("Request", data[at:at + size], SCHEMA)
+        request = decode("Request", data[at : at + size], SCHEMA)
         body = {"round_status": {"node": 0}}
         if "pull_file" in request and request["pull_file"]["header"]:
             body = {"pull": {"header": self.header}}
@@ -341,18 +375,30 @@ class FetchFromFakeSource(unittest.TestCase):
     def setUp(self):
         self.grid = self.enterContext(Grid(nodes=1, segment_size=K, snapd=True, start=False))
         self.name = f"{self.grid.name}-00000100-20260101T000000Z.mcsnap"
-        self.header = {"grid": self.grid.name, "round": 0x100, "segment_size": K, "nodes": 1, "pages_stored": 2, "written_by": "a test"}
+        self.header = {
+            "grid": self.grid.name,
+            "round": 0x100,
+            "segment_size": K,
+            "nodes": 1,
+            "pages_stored": 2,
+            "written_by": "a test",
+        }
 
     def test_signal_leaves_no_temporary_file(self):
         temporary = self.grid.path("temporary")
         os.mkdir(temporary)
         is_finished = threading.Event()
-        with FakeSource(self.grid, lambda _: is_finished.wait() and None, self.header) as source, contextlib.ExitStack() as last:
+        with (
+            FakeSource(self.grid, lambda _: is_finished.wait() and None, self.header) as source,
+            contextlib.ExitStack() as last,
+        ):
             last.callback(is_finished.set)
             for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
                 source.asked.clear()
-                with subprocess.Popen([program("mcomp"), "-c", self.grid.config, "--timeout", "0", "snapshot", "show", self.name],
-                                      env={**os.environ, "TMPDIR": temporary}) as process:
+                with subprocess.Popen(
+                    [program("mcomp"), "-c", self.grid.config, "--timeout", "0", "snapshot", "show", self.name],
+                    env={**os.environ, "TMPDIR": temporary},
+                ) as process:
                     last.callback(process.kill)
                     wait_until(lambda: source.asked, what="the question for the first part")
                     self.assertEqual(len(os.listdir(temporary)), 1)
@@ -368,34 +414,52 @@ class FetchFromFakeSource(unittest.TestCase):
 
 class Interrupted(unittest.TestCase):
     """Copies a file of two pages, one in each response."""
+
     pages = (b"a" * 4096, b"b" * 4096)
 
     def copy(self, answers, outcomes):
-        """Repeats a Copy request to node 1 until it reports one of `outcomes`. Returns all reported outcomes, the source, and node 1's files."""
+        """Repeats a Copy request to node 1 until it reports one of `outcomes`. Returns all reported outcomes, the
+        source, and node 1's files."""
         with Grid(nodes=2, segment_size=K, snapd=True, start=False) as grid:
             grid.start(1)
             grid.start_snapd(1)
             name = f"{grid.name}-00000100-20260101T000000Z.mcsnap"
-            header = {"grid": grid.name, "round": 0x100, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "page_bytes": 4096,
-                      "chunk_bytes": 262144, "pages_stored": 2, "written_by": "a test"}
+            header = {
+                "grid": grid.name,
+                "round": 0x100,
+                "cut_utc_ns": 1767225600 * 10**9,
+                "segment_size": K,
+                "nodes": 2,
+                "page_bytes": 4096,
+                "chunk_bytes": 262144,
+                "pages_stored": 2,
+                "written_by": "a test",
+            }
             reported = []
 
             def ask(exchange):
                 answer = exchange.call("copy", node=0, name=name, bytes=20000, header=header)
                 reported.append(answer["copy"]["outcome"] if answer["status"] == "OK" else answer["status"])
                 return reported[-1] in outcomes
+
             with FakeSource(grid, answers) as source, Exchange(grid, 1) as exchange:
                 wait_until(lambda: ask(exchange), what="the outcome")
                 grid.kill_snapd(1, signal.SIGTERM)
             found = files(grid.path("snapshots"))
             if found[0]:
                 image = File(os.path.join(grid.path("snapshots"), name)).image()
-                self.assertEqual((image[:4096], image[K:K + 4096]), self.pages)
+                self.assertEqual((image[:4096], image[K : K + 4096]), self.pages)
             return reported, source, found
 
     def chunk_response(self, address, crc=None):
-        chunk = {"address": address, "pages": 1, "crc32c": crc or crc32c(address.to_bytes(8, "little") + (1).to_bytes(8, "little") + self.pages[address // K]),
-                 "compression": 1, "data": self.pages[address // K]}
+        chunk = {
+            "address": address,
+            "pages": 1,
+            "crc32c": crc
+            or crc32c(address.to_bytes(8, "little") + (1).to_bytes(8, "little") + self.pages[address // K]),
+            "compression": 1,
+            "data": self.pages[address // K],
+        }
         return {"pull": {"chunk": [chunk], "next_offset": address + 262144, "complete": address == K}}
 
     def test_copy_resumes_after_a_lost_connection(self):
@@ -405,6 +469,7 @@ class Interrupted(unittest.TestCase):
             if address > 0 and not broken:
                 return broken.append(True)  # returns None, which closes the connection
             return self.chunk_response(0 if address == 0 else K)
+
         reported, source, found = self.copy(answers, (KEPT,))
         self.assertEqual(source.asked, [0, 262144, 262144])
         self.assertEqual([word for word in reported if word not in (COPYING, KEPT)], ["UNAVAILABLE"])
@@ -417,14 +482,25 @@ class Interrupted(unittest.TestCase):
 
             def ask(exchange, number, *lost):
                 name = f"{grid.name}-{number:08x}-20260101T000000Z.mcsnap"
-                header = {"grid": grid.name, "round": number, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "lost_before": list(lost)}
+                header = {
+                    "grid": grid.name,
+                    "round": number,
+                    "cut_utc_ns": 1767225600 * 10**9,
+                    "segment_size": K,
+                    "nodes": 2,
+                    "lost_before": list(lost),
+                }
                 outcomes = []
 
                 def is_finished():
-                    outcomes.append(exchange.call("copy", node=0, name=name, bytes=20000, header=header)["copy"]["outcome"])
+                    outcomes.append(
+                        exchange.call("copy", node=0, name=name, bytes=20000, header=header)["copy"]["outcome"]
+                    )
                     return outcomes[-1] != COPYING
+
                 wait_until(is_finished, what="the outcome")
                 return outcomes[-1]
+
             with FakeSource(grid, lambda address: {"pull": {"complete": True}}), Exchange(grid, 1) as exchange:
                 self.assertEqual(ask(exchange, 0x300), KEPT)
                 self.assertEqual(ask(exchange, 0x100), UNWANTED)
@@ -432,7 +508,9 @@ class Interrupted(unittest.TestCase):
                 self.assertEqual(ask(exchange, 0x100), KEPT)
                 self.assertEqual(ask(exchange, 0x080), UNWANTED)
                 grid.kill_snapd(1, signal.SIGTERM)
-            self.assertEqual([name.split("-")[-2] for name in files(grid.path("snapshots"))[0]], ["00000100", "00000400"])
+            self.assertEqual(
+                [name.split("-")[-2] for name in files(grid.path("snapshots"))[0]], ["00000100", "00000400"]
+            )
 
     def test_corrupted_chunk_is_rejected(self):
         reported, _, found = self.copy(lambda address: self.chunk_response(0, crc=1), ("DATA_LOSS",))

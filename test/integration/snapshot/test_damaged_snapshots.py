@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Damages snapshot files at random. Every reader returns the right data or a clear error, and leaves the file and the running grid unchanged.
+"""Damages snapshot files at random. Every reader returns the right data or a clear error, and leaves the file and the
+running grid unchanged.
 
 MCOMP_TEST_SEED changes the damage. MCOMP_TEST_ROUNDS sets the number of rounds."""
+
 from __future__ import annotations
 
 import glob
@@ -26,7 +28,7 @@ SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 ROUNDS = int(os.environ.get("MCOMP_TEST_ROUNDS", "1"))
 K = 2 << 20
 REGION_BYTES = 3 << 20  # spans both nodes and exceeds max_message, so that it is restored in pieces
-INDEX_BYTES = 200       # approximate size of the index, which precedes the trailer
+INDEX_BYTES = 200  # approximate size of the index, which precedes the trailer
 REFUSAL = "damaged|DATA_LOSS|are lost|cut|trailer|not a snapshot"
 
 Done = subprocess.CompletedProcess[bytes]
@@ -35,18 +37,30 @@ Done = subprocess.CompletedProcess[bytes]
 def damage_all(content: bytes, rng: random.Random) -> Iterator[tuple[str, bytes]]:
     """Yields a description and the damaged content, for each kind of damage and each part of the file."""
     size, end = len(content), len(content) - TRAILER_BYTES
-    parts = {"header": (0, HEADER_BYTES), "data": (HEADER_BYTES, end - INDEX_BYTES), "index": (end - INDEX_BYTES, end), "trailer": (end, size)}
+    parts = {
+        "header": (0, HEADER_BYTES),
+        "data": (HEADER_BYTES, end - INDEX_BYTES),
+        "index": (end - INDEX_BYTES, end),
+        "trailer": (end, size),
+    }
     for _ in range(ROUNDS):
         for name, bounds in parts.items():
             at = rng.randrange(*bounds)
-            yield f"a bit of byte {at}, in the {name}", content[:at] + bytes([content[at] ^ 1 << rng.randrange(8)]) + content[at + 1:]
-        for at in (rng.choice((0, rng.randrange(HEADER_BYTES))), rng.randrange(size), size - rng.randrange(1, TRAILER_BYTES)):
+            yield (
+                f"a bit of byte {at}, in the {name}",
+                content[:at] + bytes([content[at] ^ 1 << rng.randrange(8)]) + content[at + 1 :],
+            )
+        for at in (
+            rng.choice((0, rng.randrange(HEADER_BYTES))),
+            rng.randrange(size),
+            size - rng.randrange(1, TRAILER_BYTES),
+        ):
             yield f"cut at byte {at}", content[:at]
         for sector in (bytes(4096), rng.randbytes(4096)):
             at = rng.randrange(size // 2, size - 2 * 4096) // 4096 * 4096
-            while content[at:at + 4096] == sector:
+            while content[at : at + 4096] == sector:
                 at -= 4096
-            yield f"the sector at byte {at}", content[:at] + sector + content[at + 4096:]
+            yield f"the sector at byte {at}", content[:at] + sector + content[at + 4096 :]
 
 
 class Damaged(unittest.TestCase):
@@ -54,7 +68,9 @@ class Damaged(unittest.TestCase):
 
     def setUp(self) -> None:
         self.rng = random.Random(SEED)
-        self.grid = self.enterContext(Grid(nodes=2, segment_size=K, snapd=True, server='max_message = "256KiB"', snapshot="interval = 0 keep = 2"))
+        self.grid = self.enterContext(
+            Grid(nodes=2, segment_size=K, snapd=True, server='max_message = "256KiB"', snapshot="interval = 0 keep = 2")
+        )
         self.grid.mcomp("region", "create", "data", REGION_BYTES)
         self.older_data, self.older = self.fill(), self.snapshot()
         self.saved_data, self.file = self.fill(), self.snapshot()
@@ -78,8 +94,8 @@ class Damaged(unittest.TestCase):
         return self.grid.mcomp("snapshot", *arguments, check=False)
 
     def each_damage(self, step: int = 1) -> Iterator[None]:
-        """Damages self.file before each iteration of the caller's loop, and checks afterwards that it is unchanged. With step > 1, uses only every step-th kind
-        of damage."""
+        """Damages self.file before each iteration of the caller's loop, and checks afterwards that it is unchanged.
+        With step > 1, uses only every step-th kind of damage."""
         for what, content in itertools.islice(damage_all(self.intact.read_bytes(), self.rng), step // 2, None, step):
             print(f"seed {SEED}: {what}", flush=True)
             self.file.write_bytes(content)
@@ -93,19 +109,34 @@ class Damaged(unittest.TestCase):
     def assert_right_or_refused(self, done: Done, expected: bytes) -> None:
         if done.returncode:
             self.assert_refused(done)
-        self.assertTrue(done.stdout == expected if done.returncode == 0 else expected.startswith(done.stdout), done.args)
+        self.assertTrue(
+            done.stdout == expected if done.returncode == 0 else expected.startswith(done.stdout), done.args
+        )
 
     def check_serve(self, offset: int) -> None:
         ports = neighbours(2)
         config = self.grid.path("served.cfg")
-        command = [program("mcomp"), "serve", str(self.file), "--listen", f"127.0.0.1:{ports[0].number}", "--write-config", config]
+        command = [
+            program("mcomp"),
+            "serve",
+            str(self.file),
+            "--listen",
+            f"127.0.0.1:{ports[0].number}",
+            "--write-config",
+            config,
+        ]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as server:
             try:
                 if not server.stdout.readline():
                     self.assert_refused(subprocess.CompletedProcess(command, server.wait(), b"", server.stderr.read()))
                     return
-                for location, expected in ((["data"], self.saved_data), ([f"data+{offset}", "100"], self.saved_data[offset:offset + 100])):
-                    read = subprocess.run([program("mcomp"), "-c", config, "read", *location, "--raw"], capture_output=True, check=False)
+                for location, expected in (
+                    (["data"], self.saved_data),
+                    ([f"data+{offset}", "100"], self.saved_data[offset : offset + 100]),
+                ):
+                    read = subprocess.run(
+                        [program("mcomp"), "-c", config, "read", *location, "--raw"], capture_output=True, check=False
+                    )
                     self.assert_right_or_refused(read, expected)
             finally:
                 server.send_signal(signal.SIGTERM)
@@ -120,7 +151,9 @@ class Damaged(unittest.TestCase):
                 self.assert_refused(self.command("verify", source))
                 self.assert_refused(self.command("diff", self.intact, source))
                 self.assert_right_or_refused(self.command("read", source, "data", "--raw"), self.saved_data)
-                self.assert_right_or_refused(self.command("read", source, f"data+{offset}", 100, "--raw"), self.saved_data[offset:offset + 100])
+                self.assert_right_or_refused(
+                    self.command("read", source, f"data+{offset}", 100, "--raw"), self.saved_data[offset : offset + 100]
+                )
             for source in (self.file.name, "newest"):
                 self.assert_refused(self.command("fetch", source, self.grid.path("fetched")))
                 self.assertFalse(os.path.exists(self.grid.path("fetched")))
@@ -133,7 +166,9 @@ class Damaged(unittest.TestCase):
                 done = self.command("restore", "--yes", source, "data")
                 if done.returncode:
                     self.assert_refused(done)
-                self.assertTrue(self.read_grid() == (self.live_data if done.returncode else self.saved_data), done.stderr)
+                self.assertTrue(
+                    self.read_grid() == (self.live_data if done.returncode else self.saved_data), done.stderr
+                )
                 self.grid.mcomp("write", "data", stdin=self.live_data)
 
     def test_server_refuses_to_restore_a_damaged_file_and_keeps_its_data(self) -> None:
@@ -174,7 +209,7 @@ class Damaged(unittest.TestCase):
 
     def test_retention_neither_deletes_nor_counts_a_damaged_file(self) -> None:
         content = self.intact.read_bytes()
-        content = content[:self.rng.randrange(len(content))]
+        content = content[: self.rng.randrange(len(content))]
         self.file.write_bytes(content)
         self.snapshot()
         self.assertTrue(self.older.exists())

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests batches, updates and old servers through the C library, for test_batch_library.py.
  *
- *      batch_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if all pass. */
+ *      batch_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if
+ *                                 all pass. */
 #include <pthread.h>
 
 #include "library_user.h"
@@ -31,18 +32,21 @@ static struct mcomp_dict_state state_of(struct mcomp_dict *dict)
     return state;
 }
 
-/** One batch holds more than a node does, so the dictionary grows and splits during the call. Two other handles still have its first location. */
+/** One batch holds more than a node does, so the dictionary grows and splits during the call. Two other handles still
+ *  have its first location. */
 static void test_growth(void)
 {
     static char names[KEYS][16], text[KEYS + VALUE_BYTES];
     static struct mcomp_key keys[2 * KEYS];
     static struct mcomp_value values[2 * KEYS], found[KEYS];
-    struct mcomp_dict *dict = open_dict(grid, "grows"), *reader = open_dict(grid, "grows"), *cleaner = open_dict(grid, "grows");
+    struct mcomp_dict *dict = open_dict(grid, "grows"), *reader = open_dict(grid, "grows"),
+                      *cleaner = open_dict(grid, "grows");
     size_t removed;
     for (size_t i = 0; i < sizeof text; i++)
         text[i] = (char)('a' + i * i % 26);
     for (size_t i = 0; i < KEYS; i++) { /* each key comes twice, and the second value must win */
-        keys[2 * i] = keys[2 * i + 1] = (struct mcomp_key){names[i], (size_t)snprintf(names[i], sizeof names[i], "key %zu", i)};
+        keys[2 * i] = keys[2 * i + 1] =
+            (struct mcomp_key){names[i], (size_t)snprintf(names[i], sizeof names[i], "key %zu", i)};
         values[2 * i] = mcomp_integer(-1);
         values[2 * i + 1] = mcomp_bytes(MCOMP_VALUE_TEXT, text + i, VALUE_BYTES - i % 200);
     }
@@ -86,7 +90,8 @@ static enum mcomp_status lose_the_race(void *dict, const struct mcomp_value *cur
 {
     if (current->type == MCOMP_VALUE_NONE)
         EXPECT(MCOMP_OK, mcomp_dict_put(dict, "raced", 5, mcomp_text("other"), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
-    *updated = current->type == MCOMP_VALUE_NONE ? mcomp_text("stale") : mcomp_bytes(MCOMP_VALUE_TEXT, current->data, 3);
+    *updated =
+        current->type == MCOMP_VALUE_NONE ? mcomp_text("stale") : mcomp_bytes(MCOMP_VALUE_TEXT, current->data, 3);
     return MCOMP_OK;
 }
 
@@ -171,7 +176,8 @@ static void check_dict_on_old_server(void)
     EXPECT_UPGRADE(mcomp_dict_peek(dict, "a1", 2, (struct mcomp_limit){1, 1, 1000}, 0, NULL, T, &error));
     EXPECT_UPGRADE(mcomp_dict_add_if_present(dict, "a1", 2, one, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
-    EXPECT(MCOMP_OK, mcomp_txn_dict_put_with(txn, dict, "a1", 2, one, &(struct mcomp_put_options){.keep_expiry = 1}, &error));
+    EXPECT(MCOMP_OK,
+           mcomp_txn_dict_put_with(txn, dict, "a1", 2, one, &(struct mcomp_put_options){.keep_expiry = 1}, &error));
     EXPECT_UPGRADE(mcomp_txn_commit(txn, T, NULL, &error));
     mcomp_txn_end(txn);
 
@@ -230,8 +236,11 @@ static void test_old_server(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"growth", test_growth}, {"updates", test_updates}, {"lost", test_lost_connections},
-        {"old", test_old_server}, {0},
+        {"growth", test_growth},
+        {"updates", test_updates},
+        {"lost", test_lost_connections},
+        {"old", test_old_server},
+        {0},
     };
     CHECK(argc >= 3);
     config = argv[1];

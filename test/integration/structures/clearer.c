@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Clears a dictionary again and again while threads write and read ever more keys in batches, so that it migrates and splits. Used by test_dict_clear.py.
+/** Clears a dictionary again and again while threads write and read ever more keys in batches, so that it migrates and
+ *  splits. Used by test_dict_clear.py.
  *
  *  usage: clearer CONFIG NAME PASSES
  *
- *  A key must have its last value if no clear can have followed its put, and must be missing if one certainly has. Calls that fail with UNAVAILABLE are
- *  repeated, so servers may be killed. Prints a line when it is halfway. Any other failure ends the program with status 1. */
+ *  A key must have its last value if no clear can have followed its put, and must be missing if one certainly has.
+ *  Calls that fail with UNAVAILABLE are repeated, so servers may be killed. Prints a line when it is halfway. Any other
+ *  failure ends the program with status 1. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -22,8 +24,8 @@
 #define TIMEOUT_MS 300000u
 
 #define REQUIRE(condition, ...) ((condition) ? (void)0 : (fprintf(stderr, __VA_ARGS__), fputc('\n', stderr), _Exit(1)))
-#define CALL(call)                                                      \
-    for (enum mcomp_status status; (status = (call)) != MCOMP_OK;)      \
+#define CALL(call)                                                 \
+    for (enum mcomp_status status; (status = (call)) != MCOMP_OK;) \
     REQUIRE(status == MCOMP_UNAVAILABLE, "%s: %s", #call, error.text)
 
 static const char *config, *name;
@@ -86,9 +88,11 @@ static void check_batch(struct writer *writer, unsigned batch)
     for (unsigned i = 0; i < BATCH_KEYS; i++) {
         const struct mcomp_value *value = &writer->found[i];
         bool exists = value->type != MCOMP_VALUE_NONE;
-        REQUIRE(exists ? !must_be_missing : !must_exist, "%s %s", writer->key_text[i], exists ? "has survived a clear" : "was lost");
-        REQUIRE(!exists || (value->bytes == value_bytes(i, put->pass) && memcmp(value->data, writer->data, value->bytes) == 0), "%s has a wrong value",
-                writer->key_text[i]);
+        REQUIRE(exists ? !must_be_missing : !must_exist, "%s %s", writer->key_text[i],
+                exists ? "has survived a clear" : "was lost");
+        REQUIRE(!exists ||
+                    (value->bytes == value_bytes(i, put->pass) && memcmp(value->data, writer->data, value->bytes) == 0),
+                "%s has a wrong value", writer->key_text[i]);
     }
 }
 
@@ -120,10 +124,12 @@ static void *run_writer(void *arg)
 int main(int argc, char **argv)
 {
     static struct writer writers[WRITERS];
-    const struct mcomp_options patient = {.connect_timeout_ms = TIMEOUT_MS}; /* On a busy machine, concurrent TLS handshakes take seconds. */
+    /* On a busy machine, concurrent TLS handshakes take seconds. */
+    const struct mcomp_options patient = {.connect_timeout_ms = TIMEOUT_MS};
     struct mcomp_dict_state state;
     struct mcomp_error error;
-    REQUIRE(argc == 4 && (passes = (unsigned)strtoul(argv[3], NULL, 10)) <= PASSES_MAX, "usage: clearer CONFIG NAME PASSES");
+    REQUIRE(argc == 4 && (passes = (unsigned)strtoul(argv[3], NULL, 10)) <= PASSES_MAX,
+            "usage: clearer CONFIG NAME PASSES");
     config = argv[1];
     name = argv[2];
     for (struct writer *writer = writers; writer < writers + WRITERS; writer++) {

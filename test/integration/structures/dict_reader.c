@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Direct dictionary reads on the node's machine, for test_dict_library.py:
  *
- *      dict_reader CONFIG alone   Puts entries, prints a line, waits for a line, and gets the entries. The server may be suspended by then.
+ *      dict_reader CONFIG alone   Puts entries, prints a line, waits for a line, and gets the entries. The server may
+ *                                 be suspended by then.
  *      dict_reader CONFIG beside  Gets entries while another thread changes them and adds more.
  *
  *  Exits with 0 if all checks pass. */
@@ -40,7 +41,9 @@ static void put(char kind, unsigned key, unsigned bytes)
     struct mcomp_error error;
     int length = snprintf(name, sizeof name, "%c%u", kind, key);
     memset(text, 'a' + (int)(bytes % 26), bytes);
-    check(mcomp_dict_put(dict, name, (size_t)length, mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, &error) == MCOMP_OK, &error);
+    check(mcomp_dict_put(dict, name, (size_t)length, mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes), 0, MCOMP_PUT_ALWAYS,
+                         NULL, T, &error) == MCOMP_OK,
+          &error);
 }
 
 /** Gets a value and checks that it is not torn: its letter is determined by its length. */
@@ -108,7 +111,8 @@ int main(int argc, char **argv)
     if (argc != 3)
         return 2;
     check(mcomp_open(&grid, argv[1], NULL, &error) == MCOMP_OK, &error);
-    check(mcomp_dict_open(grid, "near", &(struct mcomp_dict_options){.bytes = 1 << 20}, &dict, T, &error) == MCOMP_OK, &error);
+    check(mcomp_dict_open(grid, "near", &(struct mcomp_dict_options){.bytes = 1 << 20}, &dict, T, &error) == MCOMP_OK,
+          &error);
     (strcmp(argv[2], "alone") == 0 ? read_without_server : read_during_writes)();
     mcomp_dict_close(dict);
     mcomp_close(grid);

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests dictionaries through the C library, for test_dict_library.py:
  *
- *      dict_user CONFIG calls|types|queue|moves|grows|scan|spread   Runs that group of checks, and prints the first failure.
- *      dict_user CONFIG count ADDS                                  Adds 1 to key `n` of `visits` ADDS times, from threads with and without call queues.
+ *      dict_user CONFIG calls|types|queue|moves|grows|scan|spread   Runs that group of checks, and prints the first
+ *                                                                   failure.
+ *      dict_user CONFIG count ADDS                                  Adds 1 to key `n` of `visits` ADDS times, from
+ *                                                                   threads with and without call queues.
  *
  *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
@@ -38,8 +40,17 @@ static void test_types(void)
     static char longest[(1 << 20) + 1];
     struct mcomp_value value = {0};
     const struct mcomp_value all[] = {
-        mcomp_text("gr\xc3\xbcn"), mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2), mcomp_text(""), mcomp_integer(INT64_MIN), mcomp_integer(INT64_MAX),
-        mcomp_integer(0), mcomp_real(0.1), mcomp_real(0), mcomp_json("{\"cart\":[3,7]}"), mcomp_bytes(MCOMP_VALUE_DATA, longest, 1 << 20), mcomp_integer(-1),
+        mcomp_text("gr\xc3\xbcn"),
+        mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2),
+        mcomp_text(""),
+        mcomp_integer(INT64_MIN),
+        mcomp_integer(INT64_MAX),
+        mcomp_integer(0),
+        mcomp_real(0.1),
+        mcomp_real(0),
+        mcomp_json("{\"cart\":[3,7]}"),
+        mcomp_bytes(MCOMP_VALUE_DATA, longest, 1 << 20),
+        mcomp_integer(-1),
     };
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         EXPECT(MCOMP_OK, put(one, "x", all[i]));
@@ -50,7 +61,8 @@ static void test_types(void)
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest)));
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0)));
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "", mcomp_integer(1)));
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_put(one, longest, 1024, all[9], 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_get(one, longest, 1024, &value, T, &error));
     CHECK(value_equals(&value, all[9]));
@@ -67,8 +79,10 @@ static void test_calls(void)
     EXPECT(MCOMP_NOT_FOUND, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_PRESENT, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &value, T, &error));
     CHECK(value.type == MCOMP_VALUE_NONE);
-    EXPECT(MCOMP_ALREADY_EXISTS, mcomp_dict_put(one, "ana", 3, mcomp_integer(2), 0, MCOMP_PUT_IF_ABSENT, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_text("x"), 1000000000, MCOMP_PUT_IF_PRESENT, &value, T, &error));
+    EXPECT(MCOMP_ALREADY_EXISTS,
+           mcomp_dict_put(one, "ana", 3, mcomp_integer(2), 0, MCOMP_PUT_IF_ABSENT, NULL, T, &error));
+    EXPECT(MCOMP_OK,
+           mcomp_dict_put(one, "ana", 3, mcomp_text("x"), 1000000000, MCOMP_PUT_IF_PRESENT, &value, T, &error));
     CHECK(value_equals(&value, mcomp_integer(1)));
     EXPECT(MCOMP_OK, mcomp_dict_renew(one, "ana", 3, 1, &value, T, &error));
     CHECK(value_equals(&value, mcomp_text("x")));
@@ -87,13 +101,18 @@ static void test_calls(void)
     CHECK(value_equals(&value, mcomp_integer(-2)));
     EXPECT(MCOMP_NOT_FOUND, mcomp_dict_remove(one, "n", 1, NULL, T, &error));
     for (uint32_t i = 0; i < 4; i++) {
-        EXPECT(MCOMP_OK, mcomp_dict_allow(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
-        CHECK(allowance.allowed == (i < 3) && allowance.left == (i < 3 ? 2 - i : 0) && (allowance.retry_after_ms > 0) == (i == 3));
+        EXPECT(MCOMP_OK,
+               mcomp_dict_allow(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
+        CHECK(allowance.allowed == (i < 3) && allowance.left == (i < 3 ? 2 - i : 0) &&
+              (allowance.retry_after_ms > 0) == (i == 3));
     }
-    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_allow(one, "r", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, &error));
+    EXPECT(MCOMP_FAILED_PRECONDITION,
+           mcomp_dict_allow(one, "r", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, &error));
     struct mcomp_dict *other;
-    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_open(grid, "one", &(struct mcomp_dict_options){.cache = 1}, &other, T, &error));
-    EXPECT(MCOMP_NOT_FOUND, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
+    EXPECT(MCOMP_FAILED_PRECONDITION,
+           mcomp_dict_open(grid, "one", &(struct mcomp_dict_options){.cache = 1}, &other, T, &error));
+    EXPECT(MCOMP_NOT_FOUND,
+           mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no names", NULL, &other, T, &error));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
@@ -134,7 +153,8 @@ static void test_scan(void)
         CHECK(seen[i] == 2);
     EXPECT(MCOMP_OK, mcomp_dict_scan(one, 1, stop_after_five, &stopped, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
-    CHECK(stopped == 5 && state.entries == 3000 && !state.cache && state.used_bytes > 3000 && state.room_bytes > state.used_bytes);
+    CHECK(stopped == 5 && state.entries == 3000 && !state.cache && state.used_bytes > 3000 &&
+          state.room_bytes > state.used_bytes);
     mcomp_dict_close(one);
 }
 
@@ -142,7 +162,8 @@ static void test_scan(void)
 
 static void test_replaced_region(void)
 {
-    struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB}), *other = open_dict("one", NULL);
+    struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB}),
+                      *other = open_dict("one", NULL);
     struct mcomp_value value = {0};
     for (int change = 0; change < 3; change++) {
         EXPECT(MCOMP_OK, put(one, "ana", mcomp_integer(change)));
@@ -215,7 +236,8 @@ static void test_sharding(void)
 {
     static char bytes[1000];
     static uint8_t seen[SPREAD_KEYS];
-    struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = 3 * MIB, .nodes = MCOMP_ALL_NODES}), *other = open_dict("one", NULL);
+    struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = 3 * MIB, .nodes = MCOMP_ALL_NODES}),
+                      *other = open_dict("one", NULL);
     struct mcomp_region_info regions[4];
     struct mcomp_dict_state state;
     char key[24];
@@ -243,7 +265,8 @@ static void test_sharding(void)
     EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_region_drop(grid, "dict-2/one", T, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
     CHECK(list_regions(regions, 4) == 0);
-    struct mcomp_dict *later = open_dict("one", &(struct mcomp_dict_options){.nodes = 2}); /* keys now hash to different parts */
+    /* keys now hash to different parts */
+    struct mcomp_dict *later = open_dict("one", &(struct mcomp_dict_options){.nodes = 2});
     for (int i = 0; i < 100; i++) {
         snprintf(key, sizeof key, "%d", i);
         EXPECT(MCOMP_NOT_FOUND, get(one, key, NULL));
@@ -268,7 +291,8 @@ static void test_sharding(void)
     mcomp_dict_close(other);
     mcomp_dict_close(later);
     struct mcomp_dict *none;
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.nodes = 4}, &none, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.nodes = 4}, &none, T, &error));
     CHECK(strstr(error.text, "the grid has 3"));
 }
 
@@ -284,24 +308,29 @@ static void test_queue(void)
     static char bytes[4000];
     char key[] = "ana";
     EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
-    EXPECT(MCOMP_OK, mcomp_queue_dict_put(queue, one, key, 3, mcomp_integer(5), 0, MCOMP_PUT_ALWAYS, &value, T, on_done, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_queue_dict_put(queue, one, key, 3, mcomp_integer(5), 0, MCOMP_PUT_ALWAYS, &value, T, on_done,
+                                          &result, &error));
     memcpy(key, "bob", 3); /* the call has copied the key */
     EXPECT(MCOMP_OK, wait_for(queue, &result));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     CHECK(value_equals(&value, mcomp_integer(5)));
     EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_dict_get(queue, one, "bob", 3, &value, T, on_done, &result, &error)));
-    EXPECT(MCOMP_ALREADY_EXISTS,
-         AWAIT(mcomp_queue_dict_put(queue, one, "ana", 3, mcomp_integer(5), 0, MCOMP_PUT_IF_ABSENT, NULL, T, on_done, &result, &error)));
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_add(queue, one, "ana", 3, mcomp_integer(2), 0, &value, T, on_done, &result, &error)));
+    EXPECT(MCOMP_ALREADY_EXISTS, AWAIT(mcomp_queue_dict_put(queue, one, "ana", 3, mcomp_integer(5), 0,
+                                                            MCOMP_PUT_IF_ABSENT, NULL, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK,
+           AWAIT(mcomp_queue_dict_add(queue, one, "ana", 3, mcomp_integer(2), 0, &value, T, on_done, &result, &error)));
     CHECK(value_equals(&value, mcomp_integer(7)));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_renew(queue, one, "ana", 3, 1000000, &value, T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_remove(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     CHECK(value_equals(&value, mcomp_integer(7)));
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T,
+                                                  on_done, &result, &error)));
     CHECK(allowance.allowed && allowance.left == 2);
-    EXPECT(MCOMP_OK, mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));
+    EXPECT(MCOMP_OK,
+           mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));
     CHECK(allowance.allowed && allowance.left == 0);
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow_strict(queue, one, "s", 1, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow_strict(queue, one, "s", 1, (struct mcomp_limit){1, 3, 1000000000},
+                                                         &allowance, T, on_done, &result, &error)));
     CHECK(!allowance.allowed && allowance.retry_after_ms > 900000000);
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
     EXPECT(MCOMP_ABORTED, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
@@ -309,12 +338,14 @@ static void test_queue(void)
     EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     enum mcomp_status status = MCOMP_OK;
     for (int i = 0; i < 1000 && status == MCOMP_OK; i++)
-        status = AWAIT(mcomp_queue_dict_put(queue, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, on_done,
-                                            &result, &error));
+        status =
+            AWAIT(mcomp_queue_dict_put(queue, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0,
+                                       MCOMP_PUT_ALWAYS, NULL, T, on_done, &result, &error));
     EXPECT(MCOMP_ABORTED, status);
     EXPECT(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_put(queue, one, "more", 4, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T,
-                                                on_done, &result, &error)));
+    EXPECT(MCOMP_OK,
+           AWAIT(mcomp_queue_dict_put(queue, one, "more", 4, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0,
+                                      MCOMP_PUT_ALWAYS, NULL, T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, mcomp_queue_dict_get(queue, one, "more", 4, &value, T, on_done, &result, &error));
     mcomp_queue_close(queue);
     CHECK(result.done && result.status == MCOMP_CANCELLED);
@@ -351,7 +382,8 @@ static void *count_by_queue(void *arg)
     for (unsigned long i = 0; i < adds; i += 16) {
         memset(result, 0, sizeof result);
         for (int at = 0; at < 16; at++)
-            if (mcomp_queue_dict_add(queue, visits, "n", 1, mcomp_integer(1), 0, NULL, T, on_done, &result[at], &thread_error) != MCOMP_OK)
+            if (mcomp_queue_dict_add(queue, visits, "n", 1, mcomp_integer(1), 0, NULL, T, on_done, &result[at],
+                                     &thread_error) != MCOMP_OK)
                 exit(1);
         for (int at = 0; at < 16; at++) {
             if (wait_for(queue, &result[at]) != MCOMP_OK) {
@@ -379,9 +411,8 @@ static void count_in_threads(const char *total)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"calls", test_calls}, {"types", test_types}, {"scan", test_scan},
-        {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
-        {"spread", test_sharding}, {0},
+        {"calls", test_calls},  {"types", test_types}, {"scan", test_scan},       {"moves", test_replaced_region},
+        {"grows", test_growth}, {"queue", test_queue}, {"spread", test_sharding}, {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

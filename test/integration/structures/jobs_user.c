@@ -2,7 +2,8 @@
 /** Tests job queues through the C library, for test_jobs_library.py:
  *
  *      jobs_user CONFIG GROUP       Runs one group of checks (see main), and prints the first failure.
- *      jobs_user CONFIG work JOBS   Puts JOBS jobs and completes them in several threads. Prints a line after the first tenth.
+ *      jobs_user CONFIG work JOBS   Puts JOBS jobs and completes them in several threads. Prints a line after the first
+ *                                   tenth.
  *
  *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
@@ -45,15 +46,25 @@ static void test_types(void)
     static char longest[(1 << 20) + 1];
     struct mcomp_job job = {0};
     const struct mcomp_value all[] = {
-        mcomp_text("gr\xc3\xbcn"), mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2), mcomp_text(""), mcomp_integer(INT64_MIN), mcomp_integer(INT64_MAX),
-        mcomp_integer(0), mcomp_real(0.1), mcomp_real(0), mcomp_json("{\"to\":[3,7]}"), mcomp_bytes(MCOMP_VALUE_DATA, longest, 1 << 20), mcomp_integer(-1),
+        mcomp_text("gr\xc3\xbcn"),
+        mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2),
+        mcomp_text(""),
+        mcomp_integer(INT64_MIN),
+        mcomp_integer(INT64_MAX),
+        mcomp_integer(0),
+        mcomp_real(0.1),
+        mcomp_real(0),
+        mcomp_json("{\"to\":[3,7]}"),
+        mcomp_bytes(MCOMP_VALUE_DATA, longest, 1 << 20),
+        mcomp_integer(-1),
     };
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         EXPECT(MCOMP_OK, mcomp_jobs_put(one, all[i], 0, NULL, T, &error));
         EXPECT(MCOMP_OK, take(one, &job));
         CHECK(value_equals(&job.value, all[i]) && ((const char *)job.value.data)[job.value.bytes] == 0);
     }
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest), 0, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_jobs_put(one, mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest), 0, NULL, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0), 0, NULL, T, NULL));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, mcomp_integer(1), UINT64_MAX, NULL, T, &error));
     CHECK(has_counts(one, 0, 0, sizeof all / sizeof *all, 0));
@@ -65,7 +76,8 @@ static void test_check_renew_and_retry(struct mcomp_jobs *one)
 {
     struct mcomp_job job = {0}, again = {0};
     EXPECT(MCOMP_OK, take(one, &job));
-    CHECK(job.number == 1 && job.attempts == 1 && job.state == MCOMP_JOB_TAKEN && job.due_ms > HOUR_MS / 2 && value_equals(&job.value, mcomp_integer(5)));
+    CHECK(job.number == 1 && job.attempts == 1 && job.state == MCOMP_JOB_TAKEN && job.due_ms > HOUR_MS / 2 &&
+          value_equals(&job.value, mcomp_integer(5)));
     EXPECT(MCOMP_OK, mcomp_jobs_keep(one, &job, 2 * HOUR_MS, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_keep(one, &job, 999, T, &error));
     EXPECT(MCOMP_OK, mcomp_jobs_retry(one, &job, 0, 1, T, &error)); /* unused: this attempt does not count */
@@ -93,7 +105,8 @@ static void test_next(void)
     EXPECT(MCOMP_OK, mcomp_jobs_next(one, 0, 0, &job, T, &error));
     CHECK(job.number == 2 && value_equals(&job.value, mcomp_integer(2)) && has_counts(one, 1, 0, 1, 0));
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_done(one, &old, T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_retry(one, &job, HOUR_MS, 0, T, &error)); /* the job was requeued, so the next call must not complete it */
+    /* the job was requeued, so the next call must not complete it */
+    EXPECT(MCOMP_OK, mcomp_jobs_retry(one, &job, HOUR_MS, 0, T, &error));
     EXPECT(MCOMP_OK, mcomp_jobs_next(one, 0, 0, &job, T, &error));
     CHECK(job.number == 3 && has_counts(one, 0, 1, 1, 0));
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_next(one, 50, 0, &job, T, &error));
@@ -130,9 +143,11 @@ static void test_calls(void)
     EXPECT(MCOMP_OK, mcomp_jobs_done(one, &job, T, &error));
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_done(one, &job, T, &error));
     CHECK(has_counts(one, 0, 2, 0, 0));
-    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_open(grid, "two", &(struct mcomp_jobs_options){.must_exist = 1}, &other, T, &error));
+    EXPECT(MCOMP_NOT_FOUND,
+           mcomp_jobs_open(grid, "two", &(struct mcomp_jobs_options){.must_exist = 1}, &other, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_open(grid, "no names", NULL, &other, T, &error));
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_open(grid, "three", &(struct mcomp_jobs_options){.attempts = 10001}, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_jobs_open(grid, "three", &(struct mcomp_jobs_options){.attempts = 10001}, &other, T, &error));
     mcomp_value_free(&job.value);
     mcomp_jobs_close(one);
 }
@@ -142,7 +157,8 @@ static void test_calls(void)
 static int count_job(void *arg, const struct mcomp_job *job)
 {
     unsigned char *seen = arg;
-    CHECK(job->number >= 1 && job->number <= 3000 && value_equals(&job->value, mcomp_text("x")) && ((const char *)job->value.data)[1] == 0);
+    CHECK(job->number >= 1 && job->number <= 3000 && value_equals(&job->value, mcomp_text("x")) &&
+          ((const char *)job->value.data)[1] == 0);
     CHECK(job->state == (job->number <= 2 ? MCOMP_JOB_FAILED : MCOMP_JOB_WAITING));
     seen[job->number - 1]++;
     return 0;
@@ -156,7 +172,8 @@ static int stop_after_five(void *arg, const struct mcomp_job *job)
 
 static int retry_or_delete(void *arg, const struct mcomp_job *job)
 {
-    EXPECT(MCOMP_OK, job->number == 1 ? mcomp_jobs_retry(arg, job, 0, 0, T, &error) : mcomp_jobs_done(arg, job, T, &error));
+    EXPECT(MCOMP_OK,
+           job->number == 1 ? mcomp_jobs_retry(arg, job, 0, 0, T, &error) : mcomp_jobs_done(arg, job, T, &error));
     return 0;
 }
 
@@ -204,10 +221,13 @@ static void test_waiting(void)
     pthread_t workers[THREADS];
     uint64_t numbers = 0;
     void *number;
-    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(one, 50, 0, &job, 1, &error)); /* the wait does not count towards the timeout */
+    /* the wait does not count towards the timeout */
+    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(one, 50, 0, &job, 1, &error));
     EXPECT(MCOMP_OK, mcomp_jobs_put(one, mcomp_integer(1), 200, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error)); /* the job becomes available once its delay has passed */
-    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, HOUR_MS, &job, T, &error)); /* the job becomes available again once its lease has expired */
+    /* the job becomes available once its delay has passed */
+    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error));
+    /* the job becomes available again once its lease has expired */
+    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, HOUR_MS, &job, T, &error));
     CHECK(job.number == 1 && job.attempts == 2);
     for (unsigned i = 0; i < THREADS; i++)
         CHECK(pthread_create(&workers[i], NULL, take_next, one) == 0);
@@ -231,14 +251,16 @@ static int store_due_ms(void *arg, const struct mcomp_job *job)
 /** The library keeps renewing a job's lease while the worker holds the job. */
 static void test_lease_renewal(void)
 {
-    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 10000}), *other = open_jobs("one", NULL);
+    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 10000}),
+                      *other = open_jobs("one", NULL);
     struct mcomp_job job = {0}, lost = {0};
     EXPECT(MCOMP_OK, put(one, 1));
     EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error));
     for (uint64_t renewals = 0, left = 0, before = UINT64_MAX; renewals < 3; before = left) {
         EXPECT(MCOMP_OK, mcomp_jobs_scan(other, 0, store_due_ms, &left, T, &error));
         renewals += left > before;
-        if (mcomp_jobs_take(other, 20, HOUR_MS, &lost, T, &error) == MCOMP_OK) { /* this process was stalled for a whole lease */
+        /* this process was stalled for a whole lease */
+        if (mcomp_jobs_take(other, 20, HOUR_MS, &lost, T, &error) == MCOMP_OK) {
             EXPECT(MCOMP_OK, mcomp_jobs_retry(other, &lost, 0, 0, T, &error));
             EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error));
             renewals = 0;
@@ -255,7 +277,8 @@ static void test_lease_renewal(void)
 /** Closing a queue releases its taken jobs, without counting the attempts. */
 static void test_close_releases_jobs(void)
 {
-    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 1}), *other = open_jobs("one", NULL);
+    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 1}),
+                      *other = open_jobs("one", NULL);
     struct mcomp_job job = {0};
     EXPECT(MCOMP_OK, put(one, 1));
     EXPECT(MCOMP_OK, take(one, &job));
@@ -264,11 +287,13 @@ static void test_close_releases_jobs(void)
     CHECK(job.attempts == 1);
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
     mcomp_jobs_close(other);
-    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &one, T, &error));
+    EXPECT(MCOMP_NOT_FOUND,
+           mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &one, T, &error));
     mcomp_value_free(&job.value);
 }
 
-/** Takes a job, then requests the next one while the test has stopped the server. Synchronizes with the test by lines on stdin and stdout. */
+/** Takes a job, then requests the next one while the test has stopped the server. Synchronizes with the test by lines
+ *  on stdin and stdout. */
 static void test_outage(void)
 {
     struct mcomp_jobs *one = open_jobs("one", NULL);
@@ -286,7 +311,8 @@ static void test_outage(void)
 
 static void test_replaced_region(void)
 {
-    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.bytes = MIB}), *other = open_jobs("one", NULL);
+    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.bytes = MIB}),
+                      *other = open_jobs("one", NULL);
     struct mcomp_job job = {0};
     EXPECT(MCOMP_OK, put(one, 1));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
@@ -303,11 +329,13 @@ static void test_replaced_region(void)
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(other, 100, 0, &job, T, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
     struct mcomp_jobs *strict;
-    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &strict, T, &error));
+    EXPECT(MCOMP_NOT_FOUND,
+           mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &strict, T, &error));
     EXPECT(MCOMP_OK, put(one, 4));
     EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &strict, T, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
-    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(strict, MCOMP_NO_TIMEOUT, 0, &job, T, &error)); /* does not wait on a dropped queue */
+    /* does not wait on a dropped queue */
+    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(strict, MCOMP_NO_TIMEOUT, 0, &job, T, &error));
     CHECK(strstr(error.text, "no queue one"));
     mcomp_value_free(&job.value);
     mcomp_jobs_close(one);
@@ -342,7 +370,8 @@ static void test_queue(void)
     uint64_t number;
     EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
     EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_jobs_take(queue, one, 50, 0, &job, 1000, on_done, &result, &error)));
-    EXPECT(MCOMP_OK, mcomp_queue_jobs_take(queue, one, 60000, HOUR_MS, &job, T, on_done, &result, &error)); /* waits for the put that follows */
+    /* waits for the put that follows */
+    EXPECT(MCOMP_OK, mcomp_queue_jobs_take(queue, one, 60000, HOUR_MS, &job, T, on_done, &result, &error));
     EXPECT(MCOMP_OK, mcomp_queue_jobs_put(queue, one, mcomp_text(text), 0, &number, T, on_done, &put_result, &error));
     memcpy(text, "bob", 3); /* the call has copied the text */
     EXPECT(MCOMP_OK, wait_for(queue, &put_result));
@@ -353,17 +382,21 @@ static void test_queue(void)
     EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_jobs_done(queue, one, &job, T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_jobs_take(queue, one, 0, 0, &job, T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_jobs_done(queue, one, &job, T, on_done, &result, &error)));
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_queue_jobs_put(queue, one, (struct mcomp_value){0}, 0, NULL, T, on_done, &result, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_queue_jobs_put(queue, one, (struct mcomp_value){0}, 0, NULL, T, on_done, &result, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
-    EXPECT(MCOMP_ABORTED, AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_integer(1), 0, NULL, T, on_done, &result, &error)));
+    EXPECT(MCOMP_ABORTED,
+           AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_integer(1), 0, NULL, T, on_done, &result, &error)));
     CHECK(strstr(error.text, "mcomp_jobs_refresh()"));
     EXPECT(MCOMP_OK, mcomp_jobs_refresh(one, T, &error));
     enum mcomp_status status = MCOMP_OK;
     for (int i = 0; i < 1000 && status == MCOMP_OK; i++)
-        status = AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL, T, on_done, &result, &error));
+        status = AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL, T,
+                                            on_done, &result, &error));
     EXPECT(MCOMP_ABORTED, status);
     EXPECT(MCOMP_OK, mcomp_jobs_refresh(one, T, &error));
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL,
+                                                T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, mcomp_queue_jobs_take(queue, one, 0, 0, &job, T, on_done, &result, &error));
     mcomp_queue_close(queue);
     CHECK(result.done && result.status == MCOMP_CANCELLED);
@@ -376,7 +409,8 @@ static void test_queue(void)
 static struct mcomp_jobs *work;
 static int64_t total;
 static atomic_llong completed;
-static atomic_uchar *completions; /* per job: successful completions, plus MAYBE if mcomp_jobs_next() may have completed it */
+/* per job: successful completions, plus MAYBE if mcomp_jobs_next() may have completed it */
+static atomic_uchar *completions;
 #define MAYBE 0x80
 
 static void count_completion(void)
@@ -387,7 +421,8 @@ static void count_completion(void)
     fflush(stdout);
 }
 
-/** A worker that uses mcomp_jobs_next(). That call does not report whether the lease had expired, in which case the job runs twice. */
+/** A worker that uses mcomp_jobs_next(). That call does not report whether the lease had expired, in which case the job
+ *  runs twice. */
 static void *work_with_next(void *arg)
 {
     struct mcomp_job job = {0};
@@ -443,7 +478,8 @@ static void work_in_threads(const char *jobs)
     for (unsigned i = 0; i < THREADS; i++)
         pthread_join(threads[i], NULL);
     for (int64_t i = 0; i < total; i++)
-        CHECK(atomic_load(&completions[i]) == 1 || atomic_load(&completions[i]) == MAYBE || atomic_load(&completions[i]) == MAYBE + 1);
+        CHECK(atomic_load(&completions[i]) == 1 || atomic_load(&completions[i]) == MAYBE ||
+              atomic_load(&completions[i]) == MAYBE + 1);
     CHECK(has_counts(work, 0, 0, 0, 0));
     free(completions);
     mcomp_jobs_close(work);
@@ -452,10 +488,12 @@ static void work_in_threads(const char *jobs)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"calls", test_calls}, {"next", test_next}, {"types", test_types},
-        {"scan", test_scan}, {"waits", test_waiting}, {"keeps", test_lease_renewal},
-        {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
-        {"closes", test_close_releases_jobs}, {"outage", test_outage}, {0},
+        {"calls", test_calls},           {"next", test_next},
+        {"types", test_types},           {"scan", test_scan},
+        {"waits", test_waiting},         {"keeps", test_lease_renewal},
+        {"moves", test_replaced_region}, {"grows", test_growth},
+        {"queue", test_queue},           {"closes", test_close_releases_jobs},
+        {"outage", test_outage},         {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

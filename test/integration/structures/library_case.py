@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Base class of the tests that run the programs *_user.c."""
+
 import os
 import subprocess
 import unittest

@@ -2,7 +2,8 @@
 /** Tests event logs through the C library, for test_log_library.py:
  *
  *      log_user CONFIG calls|moves|queue|replaced  Runs that group of checks, and prints the first failure.
- *      log_user CONFIG append ENTRIES              Appends entries while another thread reads them. Prints a line after the first tenth.
+ *      log_user CONFIG append ENTRIES              Appends entries while another thread reads them. Prints a line after
+ *                                                  the first tenth.
  *
  *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
@@ -36,7 +37,8 @@ struct cursor {
 static int check_next_entry(void *arg, const struct mcomp_log_entry *entry)
 {
     struct cursor *cursor = arg;
-    CHECK(entry->number == cursor->last + 1 && entry->value.type == MCOMP_VALUE_INTEGER && entry->value.integer == (int64_t)entry->number);
+    CHECK(entry->number == cursor->last + 1 && entry->value.type == MCOMP_VALUE_INTEGER &&
+          entry->value.integer == (int64_t)entry->number);
     CHECK(entry->time_ms > 0);
     cursor->last = entry->number;
     return cursor->last == cursor->until;
@@ -62,20 +64,27 @@ static void test_calls(void)
     log = open_log("one", NULL);
     EXPECT(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
     CHECK(state.first == 1 && state.last == 0 && state.used_bytes == 0 && state.room_bytes > 0);
-    const struct mcomp_value all[] = {mcomp_text("gr\xc3\xbcn"), mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2), mcomp_integer(INT64_MIN), mcomp_integer(0),
-                                      mcomp_real(0.1), mcomp_json("{\"to\":[3,7]}"), mcomp_bytes(MCOMP_VALUE_DATA, longest, 60000)};
+    const struct mcomp_value all[] = {mcomp_text("gr\xc3\xbcn"),
+                                      mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2),
+                                      mcomp_integer(INT64_MIN),
+                                      mcomp_integer(0),
+                                      mcomp_real(0.1),
+                                      mcomp_json("{\"to\":[3,7]}"),
+                                      mcomp_bytes(MCOMP_VALUE_DATA, longest, 60000)};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         struct mcomp_value found;
         uint64_t number;
         EXPECT(MCOMP_OK, mcomp_log_append(log, all[i], &number, T, &error));
         CHECK(number == i + 1);
         EXPECT(MCOMP_OK, mcomp_log_read(log, i, 0, copy_value, &found, T, &error));
-        CHECK(found.type == all[i].type && found.integer == all[i].integer && found.real == all[i].real && found.bytes == all[i].bytes);
+        CHECK(found.type == all[i].type && found.integer == all[i].integer && found.real == all[i].real &&
+              found.bytes == all[i].bytes);
         CHECK(found.bytes == 0 || memcmp(found.data, all[i].data, found.bytes) == 0);
         if (found.bytes > 0)
             free((void *)(uintptr_t)found.data);
     }
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, longest, 60001), NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, longest, 60001), NULL, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0), NULL, T, NULL));
     EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 8, 0, copy_value, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_log_read(log, 7, 10, copy_value, NULL, T, &error)); /* no entry follows */
@@ -147,7 +156,8 @@ static void test_replaced(void)
     } while (new.first_ms == old.first_ms);
     append(log, 2);
     EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
-    EXPECT(MCOMP_OK, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error)); /* the error is reported only once */
+    /* the error is reported only once */
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
     CHECK(cursor.last == 2);
     mcomp_log_close(log);
 }
@@ -166,7 +176,8 @@ static void test_queue(void)
     unsigned done = 0;
     EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
     for (unsigned i = 0; i < MANY; i++)
-        EXPECT(MCOMP_OK, mcomp_queue_log_append(queue, log, mcomp_text("x"), &number[i], T, count_completion, &done, &error));
+        EXPECT(MCOMP_OK,
+               mcomp_queue_log_append(queue, log, mcomp_text("x"), &number[i], T, count_completion, &done, &error));
     while (done < MANY)
         mcomp_queue_run(queue, -1);
     for (unsigned i = 0; i < MANY; i++)
@@ -179,8 +190,7 @@ static void test_queue(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue},
-        {"replaced", test_replaced}, {0},
+        {"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue}, {"replaced", test_replaced}, {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

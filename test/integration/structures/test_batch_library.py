@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""What the shared scenarios cannot show of the C library: batches while a dictionary splits, concurrent updates, lost connections and old servers."""
+"""What the shared scenarios cannot show of the C library: batches while a dictionary splits, concurrent updates, lost
+connections and old servers."""
+
 from lib import case, wire
 from lib.grid import Grid
 from lib.relay import Relay
@@ -44,6 +46,7 @@ class Batches(LibraryCase):
                 seen.update(batches)
                 relay.cut()
             return body
+
         with Grid(segment_size="8MiB", tls=False) as grid, Relay(grid, cut_at_first_batch) as relay:
             self.run_group(grid, "batch_user", "lost", MCOMP_LOCAL="no")
         self.assertEqual(len(seen), 4)

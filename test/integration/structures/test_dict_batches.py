@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """DictGetMany, DictPutMany and DictRemoveMany at the protocol level."""
+
 from __future__ import annotations
 
 import random
@@ -10,8 +11,16 @@ from lib import case
 from lib.dictionaries import FULL, KIB, MIB, DictionaryTestCase
 from lib.waiting import wait_until
 
-VALUES: list[dict[str, Any]] = [{"data": b"\0\1"}, {"text": b"hi"}, {"integer": -2 ** 63}, {"integer": 0}, {"real": 1.5}, {"json": b"[1]"}, {"data": b""},
-                                {"data": b"x" * 4000}]
+VALUES: list[dict[str, Any]] = [
+    {"data": b"\0\1"},
+    {"text": b"hi"},
+    {"integer": -(2**63)},
+    {"integer": 0},
+    {"real": 1.5},
+    {"json": b"[1]"},
+    {"data": b""},
+    {"data": b"x" * 4000},
+]
 
 
 def items(keys: list[bytes], value: Any) -> list[dict[str, Any]]:
@@ -44,15 +53,17 @@ class Batches(DictionaryTestCase):
     def test_entries_equal_those_of_single_gets(self) -> None:
         self.open()
         keys = numbered(len(VALUES))
-        self.put_many(dict(zip(keys, VALUES)), expire_ms=10 ** 9)
+        self.put_many(dict(zip(keys, VALUES)), expire_ms=10**9)
         self.commit("dict_put", b"long", value={"text": b"y" * 9000})
-        self.commit("dict_allow", b"limiter", count=1, limit=2, period_ms=10 ** 9)
+        self.commit("dict_allow", b"limiter", count=1, limit=2, period_ms=10**9)
         keys += [b"long", b"missing", b"limiter"]
         entries = self.call_ok("dict_get_many", part=self.part, keys=keys)["entries"]
         self.assertEqual(len(entries), len(keys))
         for key, entry in zip(keys, entries):
-            single = self.call_ok("dict_get", part=self.part, key=key).get("entry", {"key": b"", "version": 0, "left_ms": 0})
-            self.assertAlmostEqual(entry.pop("left_ms"), single.pop("left_ms"), delta=10 ** 6)
+            single = self.call_ok("dict_get", part=self.part, key=key).get(
+                "entry", {"key": b"", "version": 0, "left_ms": 0}
+            )
+            self.assertAlmostEqual(entry.pop("left_ms"), single.pop("left_ms"), delta=10**6)
             self.assertEqual(entry, single)
 
     def test_entries_expire(self) -> None:
@@ -69,7 +80,9 @@ class Batches(DictionaryTestCase):
         for keys, count in ([b"short"] * 200, 200), ([b"short", b"long"] * 3, 5), ([b"short"] * 1024, 260):
             entries = self.call_ok("dict_get_many", part=self.part, keys=keys)["entries"]
             self.assertAlmostEqual(len(entries), count, delta=count // 250)
-            self.assertEqual([entry["value"] for entry in entries[-2:]], [self.get(key) for key in keys[:len(entries)][-2:]])
+            self.assertEqual(
+                [entry["value"] for entry in entries[-2:]], [self.get(key) for key in keys[: len(entries)][-2:]]
+            )
 
     def test_the_pieces_of_replaced_long_values_are_freed(self) -> None:
         self.open()
@@ -85,7 +98,7 @@ class Batches(DictionaryTestCase):
         keys = numbered(400)
         result = self.call_ok("dict_put_many", part=self.part, items=items(keys[:250], VALUES[-1]))
         self.assertTrue(result["needs_step"])
-        self.assertEqual(set(self.scan()), set(keys[:result["done"]]))
+        self.assertEqual(set(self.scan()), set(keys[: result["done"]]))
         self.assertGreater(result["done"], 100)
         self.assertEqual(self.refusal("dict_put", keys[result["done"]], value=VALUES[-1]), FULL)
 
@@ -102,18 +115,29 @@ class Batches(DictionaryTestCase):
         self.open()
         self.put_many({b"key": VALUES[0]})
         self.call_ok("write", address=self.part["address"] + 56, data=b"a seal..")
-        for operation, fields in ("dict_put_many", {"items": items([b"key"], VALUES[1])}), ("dict_remove_many", {"keys": [b"key"]}):
-            self.assertEqual(self.call_ok(operation, part=self.part, **fields), {"done": 0, "found": 0, "needs_step": True})
+        for operation, fields in (
+            ("dict_put_many", {"items": items([b"key"], VALUES[1])}),
+            ("dict_remove_many", {"keys": [b"key"]}),
+        ):
+            self.assertEqual(
+                self.call_ok(operation, part=self.part, **fields), {"done": 0, "found": 0, "needs_step": True}
+            )
         self.assertEqual(self.get_many([b"key"]), [VALUES[0]])
 
     def test_an_invalid_batch_changes_nothing(self) -> None:
         def status(operation: str, **fields: Any) -> str:
             found: str = self.connection.call(operation, **{"part": self.part, **fields})["status"]
             return found
+
         self.open()
         self.put_many({b"old": VALUES[0]})
         good = {"key": b"new", "value": VALUES[0]}
-        for bad in {"value": VALUES[0]}, {"key": b"k"}, {"key": b"k", "value": {"data": bytes(4001)}}, {"key": b"k", "value": {"limited_until": 1}}:
+        for bad in (
+            {"value": VALUES[0]},
+            {"key": b"k"},
+            {"key": b"k", "value": {"data": bytes(4001)}},
+            {"key": b"k", "value": {"limited_until": 1}},
+        ):
             self.assertEqual(status("dict_put_many", items=[good, bad]), "INVALID_ARGUMENT", bad)
         for fields in {"items": []}, {"items": [good] * 1025}, {"items": [good], "expire_ms": 1 << 43}:
             self.assertEqual(status("dict_put_many", **fields), "INVALID_ARGUMENT")
@@ -126,11 +150,20 @@ class Batches(DictionaryTestCase):
     def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
         self.open()
         keys = numbered(100)
-        for location, data in (48, (64 * KIB - 8).to_bytes(8, "little")), (64 * KIB - 8, b"\xff" * MIB), (4096, b"\xff" * 32768):
+        for location, data in (
+            (48, (64 * KIB - 8).to_bytes(8, "little")),
+            (64 * KIB - 8, b"\xff" * MIB),
+            (4096, b"\xff" * 32768),
+        ):
             self.call_ok("write", address=self.part["address"] + location, data=data)
-            responses = [self.connection.call("dict_put_many", part=self.part, items=items(keys, VALUES[-1])),
-                         self.connection.call("dict_get_many", part=self.part, keys=keys), self.connection.call("dict_remove_many", part=self.part, keys=keys)]
-            self.assertEqual([response["status"] for response in responses], ["OK" if location == 48 else "DATA_LOSS"] * 3)
+            responses = [
+                self.connection.call("dict_put_many", part=self.part, items=items(keys, VALUES[-1])),
+                self.connection.call("dict_get_many", part=self.part, keys=keys),
+                self.connection.call("dict_remove_many", part=self.part, keys=keys),
+            ]
+            self.assertEqual(
+                [response["status"] for response in responses], ["OK" if location == 48 else "DATA_LOSS"] * 3
+            )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """The step dict_clear at the protocol level; clears and batches during power cuts, failovers and splits."""
+
 from __future__ import annotations
 
 import subprocess
@@ -30,16 +31,24 @@ class Clear(DictionaryTestCase):
         session = txn.Session(self.connection)
         self.put_many(dict.fromkeys(KEYS, VALUE))
         self.commit("dict_put", b"long", value={"data": bytes(9000)})
-        self.commit("dict_allow", b"limiter", count=3, limit=3, period_ms=10 ** 9)
+        self.commit("dict_allow", b"limiter", count=3, limit=3, period_ms=10**9)
         version = self.commit("dict_add", b"number", integer=7)["version"]
         self.clear()
         self.assertEqual((self.scan(), self.counts(), self.get(KEYS[0]), self.get(b"long")), ({}, (0, 0), None, None))
         self.assertEqual((self.get_many(KEYS), self.remove_many(KEYS)), ([None] * len(KEYS), 0))
-        self.assertEqual(self.call_ok("dict_peek", part=self.part, allow={"key": b"limiter", "count": 1, "limit": 3, "period_ms": 10 ** 9})["left"], 3)
+        self.assertEqual(
+            self.call_ok(
+                "dict_peek", part=self.part, allow={"key": b"limiter", "count": 1, "limit": 3, "period_ms": 10**9}
+            )["left"],
+            3,
+        )
         self.assertEqual(self.refusal("dict_put", b"number", value=VALUE, if_version=version), ABSENT)
-        self.assertNotIn("entry", self.commit("dict_renew", KEYS[0], expire_ms=10 ** 9))
+        self.assertNotIn("entry", self.commit("dict_renew", KEYS[0], expire_ms=10**9))
         self.assertEqual(self.commit("dict_add", b"number", session.id(1), integer=1)["sum"], {"integer": 1})
-        steps = [{"part": self.part, "dict_put": {"key": key, "value": {"integer": 1}, "if_absent": True}} for key in KEYS[:100]]
+        steps = [
+            {"part": self.part, "dict_put": {"key": key, "value": {"integer": 1}, "if_absent": True}}
+            for key in KEYS[:100]
+        ]
         self.assertEqual(len(self.call_ok("execute_steps", items={"steps": steps})["steps"]), 100)
         self.assertEqual(self.scan(), {key: {"integer": 1} for key in [b"number", *KEYS[:100]]})
         self.assertEqual(self.counts()[0], 101)
@@ -77,17 +86,27 @@ class Clear(DictionaryTestCase):
             self.assertEqual(self.connection.call("execute_steps", items=items)["status"], "INVALID_ARGUMENT")
         queue = {"address": 2 * MIB, "length": MIB}
         self.call_ok("open_part", part=queue, jobs={})
-        self.assertEqual(self.connection.call("execute_steps", items={"steps": [{**step, "part": queue}]})["status"], "FAILED_PRECONDITION")
+        self.assertEqual(
+            self.connection.call("execute_steps", items={"steps": [{**step, "part": queue}]})["status"],
+            "FAILED_PRECONDITION",
+        )
         self.assertEqual(self.scan(), {b"key": VALUE})
 
     def test_the_generation_locks_out_older_programs_and_never_wraps_around(self) -> None:
         self.open()
         self.clear()
-        self.assertEqual(self.call_ok("read", address=self.part["address"] + 32, length=4)["data"], b"\4\0\0\0", "an option that older programs refuse")
-        self.call_ok("write", address=self.part["address"] + 32, data=(2 ** 32 - 8).to_bytes(4, "little"))
+        self.assertEqual(
+            self.call_ok("read", address=self.part["address"] + 32, length=4)["data"],
+            b"\4\0\0\0",
+            "an option that older programs refuse",
+        )
+        self.call_ok("write", address=self.part["address"] + 32, data=(2**32 - 8).to_bytes(4, "little"))
         self.clear()
         self.put_many({b"key": VALUE})
-        self.assertEqual(self.connection.call("execute_steps", items={"steps": [{"part": self.part, "dict_clear": {}}]})["status"], "OUT_OF_RANGE")
+        self.assertEqual(
+            self.connection.call("execute_steps", items={"steps": [{"part": self.part, "dict_clear": {}}]})["status"],
+            "OUT_OF_RANGE",
+        )
         self.assertEqual(self.scan(), {b"key": VALUE})
 
 
@@ -96,7 +115,7 @@ class Durability(DictionaryTestCase):
 
     def change(self, turn: int) -> dict[bytes, Any]:
         """Makes one of three kinds of change the last one, and returns the resulting entries."""
-        entries = {key: {"integer": turn} for key in KEYS[turn:turn + 100]}
+        entries = {key: {"integer": turn} for key in KEYS[turn : turn + 100]}
         self.clear()
         self.put_many(entries)
         if turn % 3 == 1:
@@ -110,7 +129,8 @@ class Durability(DictionaryTestCase):
         return int(self.connection.call("status")["node_status"]["journal_syncs"])
 
     def test_power_cuts(self) -> None:
-        grid = Journaled(segment_size=4 * MIB, longer_ms=20)  # Slow syncs expose a response that does not wait for the disk.
+        # Slow syncs expose a response that does not wait for the disk.
+        grid = Journaled(segment_size=4 * MIB, longer_ms=20)
         self.open_on(grid)
         for turn in range(3):
             entries = self.change(turn)
@@ -148,7 +168,12 @@ class Durability(DictionaryTestCase):
 class Growth(unittest.TestCase):
     def test_clears_and_batches_during_splits_and_a_kill(self) -> None:
         with SplittingGrid(nodes=2, segment_size=32 * MIB) as grid:
-            with subprocess.Popen([program("clearer"), grid.config, "shared", "40"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+            with subprocess.Popen(
+                [program("clearer"), grid.config, "shared", "40"],
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+            ) as process:
                 try:
                     assert process.stdout
                     self.assertEqual(process.stdout.readline(), "halfway\n")

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries in the C library: every call, regions that grow, move or fill up, and counters during server kills."""
+
 from __future__ import annotations
 
 import signal
@@ -26,7 +27,12 @@ class Library(LibraryCase):
     @unittest.skipIf(sanitized(), "then the server is always asked")
     def test_gets_on_the_same_machine_need_no_server(self) -> None:
         self.open(1)
-        with subprocess.Popen([program("dict_reader"), self.grid.config, "alone"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
+        with subprocess.Popen(
+            [program("dict_reader"), self.grid.config, "alone"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        ) as user:
             assert user.stdout is not None
             self.assertEqual(user.stdout.readline(), "ready\n")
             self.grid.servers[0].kill(signal.SIGSTOP)
@@ -39,7 +45,12 @@ class Library(LibraryCase):
     def test_gets_concurrent_with_changes(self) -> None:
         """Gets never see a torn value, and never miss a key that is being moved."""
         self.open(1)
-        self.assertEqual(subprocess.run([program("dict_reader"), self.grid.config, "beside"], timeout=PROGRAM_S, check=False).returncode, 0)
+        self.assertEqual(
+            subprocess.run(
+                [program("dict_reader"), self.grid.config, "beside"], timeout=PROGRAM_S, check=False
+            ).returncode,
+            0,
+        )
 
     def test_each_add_counts_once_across_server_kills(self) -> None:
         self.open(1)
@@ -47,6 +58,7 @@ class Library(LibraryCase):
         def counted() -> int:
             found = self.grid.mcomp("dict", "get", "visits", "n", check=False).stdout.strip()
             return int(found) if found else 0
+
         for expected in range(3200, 19200, 3200):
             with subprocess.Popen([program("dict_user"), self.grid.config, "count", "3200"]) as user:
                 while counted() < expected - 3000 and user.poll() is None:
@@ -58,7 +70,8 @@ class Library(LibraryCase):
             self.assertEqual(counted(), expected)
 
     def put_while_replaced(self, at: int, *commands: tuple[str, ...]) -> None:
-        """Puts a key into the dictionary "one". Just before the node receives OpenPart number `at`, drops the region and runs the commands."""
+        """Puts a key into the dictionary "one". Just before the node receives OpenPart number `at`, drops the region
+        and runs the commands."""
         self.open(1)
         self.grid.mcomp("region", "create", "dict/one", "1MiB", "--node", "0")
         opens = 0
@@ -71,6 +84,7 @@ class Library(LibraryCase):
                     for command in (("region", "drop", "dict/one"), *commands):
                         self.grid.mcomp(*command)
             return body
+
         with Relay(self.grid, replace):
             self.grid.mcomp("dict", "put", "one", "x", "1")
             self.assertGreater(opens, at)
@@ -82,11 +96,14 @@ class Library(LibraryCase):
         self.assertEqual(self.grid.mcomp("read", "--raw", "data", "4096").stdout, bytes(4096))
 
     def test_dictionary_is_not_confused_with_one_that_replaced_it(self) -> None:
-        self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
+        self.put_while_replaced(
+            1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2")
+        )
         self.assertNotEqual(self.grid.mcomp("dict", "get", "two", "x", check=False).returncode, 0)
 
     def test_an_add_of_unknown_outcome_is_not_repeated(self) -> None:
-        """The response is lost. Before the client resends the add, its session is closed and the dictionary is dropped."""
+        """The response is lost. Before the client resends the add, its session is closed and the dictionary is
+        dropped."""
         self.open(1)
         self.grid.mcomp("dict", "add", "visits", "n")
         lost = []
@@ -99,6 +116,7 @@ class Library(LibraryCase):
                 self.grid.mcomp("region", "drop", "dict/visits")
                 relay.cut()
             return body
+
         with wire.Connection(self.grid.port(0)) as node, Relay(self.grid, drop_response) as relay:
             done = self.grid.mcomp("dict", "add", "visits", "n", check=False)
             self.assertIn(b"it may have been done", done.stderr)

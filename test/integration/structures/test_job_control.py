@@ -1,12 +1,28 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Job queues at the protocol level: keys, periods, cancellation, error texts, lookups, waits and paged scans."""
+
 import random
 import time
 
 from lib import case, txn
 from lib.clock import WallClock
-from lib.job_queues import ABSENT, COMMITTED, FAILED, FULL, HOUR_MS, JOB_LOST, JOB_TAKEN, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
+from lib.job_queues import (
+    ABSENT,
+    COMMITTED,
+    FAILED,
+    FULL,
+    HOUR_MS,
+    JOB_LOST,
+    JOB_TAKEN,
+    KIB,
+    LONG_MS,
+    MIB,
+    NO_JOB,
+    TAKEN,
+    WAITING,
+    JobQueueTestCase,
+)
 from lib.waiting import wait_until
 
 CENTURY_MS = 100 * 365 * 24 * HOUR_MS  # a period that does not end during a test
@@ -34,22 +50,39 @@ class JobControlTestCase(JobQueueTestCase):
         """Returns the space that entries and pieces take, according to the blocks' headers."""
         header = self.call_ok("read", address=self.part["address"], length=64)["data"]
         blocks, first = int.from_bytes(header[44:48], "little"), int.from_bytes(header[48:56], "little")
-        headers = [self.call_ok("read", address=self.part["address"] + first + block * 64 * KIB + 8, length=4)["data"] for block in range(blocks)]
-        return sum(16 * max(0, int.from_bytes(one[:2], "little") - 132 - int.from_bytes(one[2:], "little")) for one in headers)
+        headers = [
+            self.call_ok("read", address=self.part["address"] + first + block * 64 * KIB + 8, length=4)["data"]
+            for block in range(blocks)
+        ]
+        return sum(
+            16 * max(0, int.from_bytes(one[:2], "little") - 132 - int.from_bytes(one[2:], "little")) for one in headers
+        )
 
 
 class Keys(JobControlTestCase):
     def test_key_is_in_use_until_its_job_is_done_cancelled_or_failed(self):
         self.open(attempts=1)
-        self.assertEqual([self.put_unique(b"k", b"first"), self.put_unique(b"k", b"second"), self.put("plain")], [(1, True), (1, False), 2])
+        self.assertEqual(
+            [self.put_unique(b"k", b"first"), self.put_unique(b"k", b"second"), self.put("plain")],
+            [(1, True), (1, False), 2],
+        )
         job = self.take()
         self.assertEqual((job["value"], self.put_unique(b"k")), ({"data": b"first"}, (1, False)))
-        self.assertEqual((self.get(key=b"k")["number"], self.get(number=1)["key"], self.get(number=2)["key"]), (1, b"k", b""))
-        self.assertEqual([self.refusal("job_cancel", key=b"k"), self.refusal("job_cancel", number=1)], [JOB_TAKEN, JOB_TAKEN])
-        self.assertEqual([self.refusal(step, **self.job_ref(self.get(number=1))) for step in ("job_done", "job_retry")], [JOB_LOST, JOB_LOST])
+        self.assertEqual(
+            (self.get(key=b"k")["number"], self.get(number=1)["key"], self.get(number=2)["key"]), (1, b"k", b"")
+        )
+        self.assertEqual(
+            [self.refusal("job_cancel", key=b"k"), self.refusal("job_cancel", number=1)], [JOB_TAKEN, JOB_TAKEN]
+        )
+        self.assertEqual(
+            [self.refusal(step, **self.job_ref(self.get(number=1))) for step in ("job_done", "job_retry")],
+            [JOB_LOST, JOB_LOST],
+        )
         self.commit("job_done", **self.job_ref(job))
         self.commit("job_cancel", number=2)
-        self.assertEqual((self.get(key=b"k"), self.get(number=1), self.get(key=b"never"), self.get(number=0)), (None,) * 4)
+        self.assertEqual(
+            (self.get(key=b"k"), self.get(number=1), self.get(key=b"never"), self.get(number=0)), (None,) * 4
+        )
         for fields in {"key": b"k"}, {"key": b"never"}, {"number": 2}, {"number": 0}:
             self.assertEqual(self.refusal("job_cancel", **fields), ABSENT)
         self.assertEqual(self.put_unique(b"k", delay_ms=HOUR_MS), (3, True))
@@ -87,13 +120,19 @@ class Keys(JobControlTestCase):
 
     def test_steps_of_a_transaction_see_each_other(self):
         self.open()
-        self.assertEqual(added(self.commit_all(unique(b"a"), unique(b"a"), unique(b"b"))), [(1, True), (1, False), (3, True)])
+        self.assertEqual(
+            added(self.commit_all(unique(b"a"), unique(b"a"), unique(b"b"))), [(1, True), (1, False), (3, True)]
+        )
         job = self.take()
         self.assertEqual(added(self.commit_all(("job_done", self.job_ref(job)), unique(b"a"))[1:]), [(4, True)])
-        self.commit_all(unique(b"c"), ("job_cancel", {"key": b"c"}), ("job_cancel", {"key": b"b"}), unique(b"b", b"replaced"))
+        self.commit_all(
+            unique(b"c"), ("job_cancel", {"key": b"c"}), ("job_cancel", {"key": b"b"}), unique(b"b", b"replaced")
+        )
         result = self.transaction(unique(b"d"), ("job_cancel", {"key": b"c"}))
         self.assertEqual((result["refusal"], result["refused_step"]), (ABSENT, 1))
-        self.assertEqual([(job["key"], job["value"]["data"]) for job in self.scan()], [(b"a", b""), (b"b", b"replaced")])
+        self.assertEqual(
+            [(job["key"], job["value"]["data"]) for job in self.scan()], [(b"a", b""), (b"b", b"replaced")]
+        )
         self.assertEqual((self.get(key=b"d"), self.put_unique(b"d")[1]), (None, True))
 
     def test_steps_see_each_other_in_a_queue_with_many_blocks(self):
@@ -109,11 +148,19 @@ class Keys(JobControlTestCase):
         self.open(length=3 * MIB)
         keys = [b"%256d" % i for i in range(100)]
         for is_new in True, False:
-            self.assertEqual([not result["found"] for result in self.commit_all(*(unique(key, bytes(2000)) for key in keys))], [is_new] * 100)
+            self.assertEqual(
+                [not result["found"] for result in self.commit_all(*(unique(key, bytes(2000)) for key in keys))],
+                [is_new] * 100,
+            )
         writes = [{"address": 3 * MIB + 512 * KIB + 64 * i, "data": b"x"} for i in range(201)]
         steps = [{"part": self.part, "job_cancel": {"key": key}} for key in keys[:50]]
-        self.assertEqual(self.connection.call("execute_steps", items={"steps": steps, "writes": writes})["status"], "INVALID_ARGUMENT")
-        self.assertEqual(self.call_ok("execute_steps", items={"steps": steps, "writes": writes[:200]})["outcome"], COMMITTED)
+        self.assertEqual(
+            self.connection.call("execute_steps", items={"steps": steps, "writes": writes})["status"],
+            "INVALID_ARGUMENT",
+        )
+        self.assertEqual(
+            self.call_ok("execute_steps", items={"steps": steps, "writes": writes[:200]})["outcome"], COMMITTED
+        )
         self.assertEqual([job["key"] for job in self.scan()], keys[50:])
 
     def test_long_values(self):
@@ -121,7 +168,10 @@ class Keys(JobControlTestCase):
         value = random.Random(1).randbytes(300 * KIB)
         self.assertEqual(self.put_unique(b"k", value), (1, True))
         used = self.used_bytes()
-        self.assertEqual((self.put_unique(b"k", value), self.put_unique(b"k", bytes(MIB)), self.used_bytes()), ((1, False), (1, False), used))
+        self.assertEqual(
+            (self.put_unique(b"k", value), self.put_unique(b"k", bytes(MIB)), self.used_bytes()),
+            ((1, False), (1, False), used),
+        )
         self.fail_next(b"too long")
         for job in self.get(key=b"k"), *self.scan(only_failed=True):
             self.assertEqual((job["value"], job["key"], job["error"]), ({"data": value}, b"k", b"too long"))
@@ -135,11 +185,14 @@ class Keys(JobControlTestCase):
             for connection in connections:
                 connection.send("execute_steps", **self.request("job_put_unique", key=key, value={"data": bytes(500)}))
         results = added(self.result(connection.receive())["steps"][0] for connection in connections for _ in keys)
-        self.assertEqual(sorted(results), [(number, is_new) for number in range(1, 201) for is_new in (False, False, False, True)])
+        self.assertEqual(
+            sorted(results), [(number, is_new) for number in range(1, 201) for is_new in (False, False, False, True)]
+        )
         self.assertEqual(sorted(job["key"] for job in self.scan()), sorted(keys))
 
     def test_keys_of_removed_jobs_take_no_space_for_long(self):
-        """Without garbage collection, these keys would fill the queue several times. The long value makes sure that its own collector spares live keys."""
+        """Without garbage collection, these keys would fill the queue several times. The long value makes sure that its
+        own collector spares live keys."""
         self.open(length=320 * KIB)
         self.put_unique(b"stays", bytes(5000), delay_ms=HOUR_MS)
         self.put_unique(b"periodic", period_ms=CENTURY_MS)
@@ -147,15 +200,21 @@ class Keys(JobControlTestCase):
         for batch in range(case.scale(1000, 160)):
             steps = [unique(b"%d.%d" % (batch, i), period_ms=i % 2) for i in range(50)]
             self.commit_all(*(("job_cancel", {"number": result["number"]}) for result in self.commit_all(*steps)))
-        self.assertEqual([self.put_unique(b"stays"), self.put_unique(b"periodic", period_ms=CENTURY_MS)], [(1, False), (2, False)])
+        self.assertEqual(
+            [self.put_unique(b"stays"), self.put_unique(b"periodic", period_ms=CENTURY_MS)], [(1, False), (2, False)]
+        )
         self.assertEqual([job["key"] for job in self.scan()], [b"stays"])
 
     def test_full_queue_refuses_only_new_keys(self):
         self.open(length=320 * KIB, attempts=1)
         count = 0
-        while (result := self.step("job_put_unique", key=b"%d" % count, value={"data": bytes(400)}))["outcome"] == COMMITTED:
+        while (result := self.step("job_put_unique", key=b"%d" % count, value={"data": bytes(400)}))[
+            "outcome"
+        ] == COMMITTED:
             count += 1
-        self.assertEqual((result["refusal"], self.get(key=b"%d" % count), self.put_unique(b"0")), (FULL, None, (1, False)))
+        self.assertEqual(
+            (result["refusal"], self.get(key=b"%d" % count), self.put_unique(b"0")), (FULL, None, (1, False))
+        )
         error = "ä".encode() * 500
         for _ in range(count):
             self.fail_next(error)
@@ -171,20 +230,42 @@ class Keys(JobControlTestCase):
         self.open()
         session = txn.Session(self.connection)
         for sequence in range(1, case.scale(20, 4) + 1):
-            request = self.request("job_put_unique", session.id(sequence), key=b"%d" % sequence, value={"integer": sequence})
+            request = self.request(
+                "job_put_unique", session.id(sequence), key=b"%d" % sequence, value={"integer": sequence}
+            )
             self.connection.send("execute_steps", **request)
             self.restart()
-            self.assertEqual(added(self.call_ok("execute_steps", **txn.resend_after_kill(self.connection, request))["steps"]), [(sequence, True)])
+            self.assertEqual(
+                added(self.call_ok("execute_steps", **txn.resend_after_kill(self.connection, request))["steps"]),
+                [(sequence, True)],
+            )
             self.assertEqual(self.put_unique(b"%d" % sequence), (sequence, False))
 
     def test_bad_requests(self):
         self.open()
         value = {"integer": 1}
-        for kind, fields in (("job_put_unique", {"value": value}), ("job_put_unique", {"value": value, "key": bytes(257)}), ("job_put_unique", {"key": b"k"}),
-                             ("job_put_unique", {"value": value, "key": b"k", "period_ms": 1 << 43}), ("job_cancel", {}), ("job_cancel", {"key": b""})):
-            self.assertEqual(self.connection.call("execute_steps", **self.request(kind, **fields))["status"], "INVALID_ARGUMENT", fields)
-        for operation, fields in ("job_get", {}), ("job_get", {"key": bytes(257)}), ("job_wait", {"wait_ms": 60001}), ("job_scan", {"from": 1 << 30}):
-            self.assertEqual(self.connection.call(operation, part=self.part, **fields)["status"], "INVALID_ARGUMENT", fields)
+        for kind, fields in (
+            ("job_put_unique", {"value": value}),
+            ("job_put_unique", {"value": value, "key": bytes(257)}),
+            ("job_put_unique", {"key": b"k"}),
+            ("job_put_unique", {"value": value, "key": b"k", "period_ms": 1 << 43}),
+            ("job_cancel", {}),
+            ("job_cancel", {"key": b""}),
+        ):
+            self.assertEqual(
+                self.connection.call("execute_steps", **self.request(kind, **fields))["status"],
+                "INVALID_ARGUMENT",
+                fields,
+            )
+        for operation, fields in (
+            ("job_get", {}),
+            ("job_get", {"key": bytes(257)}),
+            ("job_wait", {"wait_ms": 60001}),
+            ("job_scan", {"from": 1 << 30}),
+        ):
+            self.assertEqual(
+                self.connection.call(operation, part=self.part, **fields)["status"], "INVALID_ARGUMENT", fields
+            )
         other = {"address": 2 * MIB, "length": MIB}
         self.call_ok("open_part", part=other, dict={})
         for operation, fields in ("job_get", {"number": 1}), ("job_get", {"key": b"k"}), ("job_wait", {}):
@@ -196,9 +277,15 @@ class Periods(JobControlTestCase):
         self.open()
         before_ms = time.time() * 1000
         first = self.commit("job_put_unique", key=b"k", value={"integer": 1}, period_ms=CENTURY_MS)
-        self.assertTrue(before_ms - 1000 <= CENTURY_MS - first["next_period_ms"] <= time.time() * 1000 + 1000, "periods are counted from 1970")
+        self.assertTrue(
+            before_ms - 1000 <= CENTURY_MS - first["next_period_ms"] <= time.time() * 1000 + 1000,
+            "periods are counted from 1970",
+        )
         self.commit("job_done", **self.job_ref(self.take()))
-        self.assertEqual([self.put_unique(b"k", period_ms=CENTURY_MS), self.put_unique(b"k"), self.get(key=b"k")], [(1, False), (1, False), None])
+        self.assertEqual(
+            [self.put_unique(b"k", period_ms=CENTURY_MS), self.put_unique(b"k"), self.get(key=b"k")],
+            [(1, False), (1, False), None],
+        )
         for number in 2, 3:  # a shorter period applies at once, and a job that still waits does not keep the key
             wait_until(lambda: self.put_unique(b"k", period_ms=20)[1])
             self.assertEqual(self.get(key=b"k")["number"], number)
@@ -225,7 +312,12 @@ class Failures(JobControlTestCase):
         job = self.get(number=1)
         self.assertEqual((job["phase"], job["error"], job["due_ms"], self.scan()), (FAILED, b"second", 0, [job]))
         self.assertTrue(before_ms - 1000 <= job["failed_at_ms"] <= time.time() * 1000 + 1000)
-        for error, kept in (b"", b""), ("x€".encode() * 300, "x€".encode() * 250), ("€".encode() * 400, "€".encode() * 333), (b"ok\xff", b"ok"):
+        for error, kept in (
+            (b"", b""),
+            ("x€".encode() * 300, "x€".encode() * 250),
+            ("€".encode() * 400, "€".encode() * 333),
+            (b"ok\xff", b"ok"),
+        ):
             self.commit("job_retry", **self.job_ref(self.get(number=1)), error=b"ignored")
             self.assertEqual([self.get(number=1)[name] for name in ("error", "failed_at_ms")], [b"", 0])
             self.fail_next(b"not the last")
@@ -245,7 +337,9 @@ class Failures(JobControlTestCase):
         job = self.get(number=1)
         self.assertIn(b"lease expired", job["error"])
         self.assertTrue(before_ms <= job["failed_at_ms"] <= time.time() * 1000 + 1000)
-        self.assertEqual((self.call_ok("job_wait", part=self.part)["ready"], self.scan(only_failed=True)), (False, [job]))
+        self.assertEqual(
+            (self.call_ok("job_wait", part=self.part)["ready"], self.scan(only_failed=True)), (False, [job])
+        )
         self.assertEqual(self.refusal("job_take"), NO_JOB)  # stores the failure
         self.assertEqual((self.get(number=1), self.put_unique(b"k")), (job, (2, True)))
 
@@ -267,7 +361,7 @@ class Failures(JobControlTestCase):
         self.part = {"address": 2 * MIB, "length": MIB, "id": 5547020}
         self.call_ok("open_part", part=self.part, jobs={})
         self.commit_all(*[("job_put", {"value": {"integer": 0}})] * 40)
-        numbers = [job["number"] for job, in self.pages(limit=1)]
+        numbers = [job["number"] for (job,) in self.pages(limit=1)]
         self.assertEqual((sorted(numbers), abs(numbers.index(30) - numbers.index(32))), (list(range(1, 41)), 1))
 
 
@@ -275,7 +369,8 @@ class Waits(JobControlTestCase):
     def start(self, operation, **fields):
         """Sends a request on a new connection, and checks that it waits."""
         connection = self.connect()
-        connection.socket.settimeout(LONG_MS / 1000 - 5)  # a request that nothing wakes would get the same result at the end of its wait
+        # a request that nothing wakes would get the same result at the end of its wait
+        connection.socket.settimeout(LONG_MS / 1000 - 5)
         connection.send(operation, **fields)
         connection.send("status")
         self.assertIn("node_status", connection.receive())
@@ -286,7 +381,9 @@ class Waits(JobControlTestCase):
 
     def test_wait_takes_no_job_and_no_wakeup(self):
         self.open()
-        self.assertEqual([self.call_ok("job_wait", part=self.part, wait_ms=ms)["ready"] for ms in (0, 20)], [False, False])
+        self.assertEqual(
+            [self.call_ok("job_wait", part=self.part, wait_ms=ms)["ready"] for ms in (0, 20)], [False, False]
+        )
         waiters = [self.start_wait() for _ in range(3)]
         worker = self.start("execute_steps", **self.request("job_take", wait_ms=LONG_MS, lease_ms=HOUR_MS))
         self.put("a")

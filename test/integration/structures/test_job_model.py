@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Compares random transactions on a queue with keys and error texts with a model, while the node's power is cut now and then."""
+"""Compares random transactions on a queue with keys and error texts with a model, while the node's power is cut now and
+then."""
+
 import copy
 import random
 
@@ -35,7 +37,11 @@ class Model:
 
     def job_retry(self, fields, _):
         job = self.jobs[fields["number"]]
-        self.jobs[fields["number"]] = {**job, "phase": WAITING, "error": b""} if job["phase"] == FAILED else {**job, "phase": FAILED, "error": fields["error"]}
+        self.jobs[fields["number"]] = (
+            {**job, "phase": WAITING, "error": b""}
+            if job["phase"] == FAILED
+            else {**job, "phase": FAILED, "error": fields["error"]}
+        )
 
     def copy(self):
         other = Model()
@@ -49,12 +55,25 @@ class RandomTransactions(JobQueueTestCase):
         held = [number for number, job in model.jobs.items() if job["phase"] != WAITING]
         for number in rng.sample(held, min(len(held), rng.randrange(3))):
             job = self.taken[number] if model.jobs[number]["phase"] == TAKEN else self.job_ref(self.get(number=number))
-            steps.append(("job_done", job) if rng.random() < .3 else ("job_retry", {**job, "error": b"e" * rng.choice((0, 10, 1000))}))
+            steps.append(
+                ("job_done", job)
+                if rng.random() < 0.3
+                else ("job_retry", {**job, "error": b"e" * rng.choice((0, 10, 1000))})
+            )
         keys = [b"%d" % rng.randrange(150) * 20 for _ in range(2)]
         for _ in range(rng.randrange(1, 5)):
             value, key = {"data": rng.randbytes(rng.choice((0, 100, 1000, 4000, 5000)))}, rng.choice(keys)
-            steps.append(rng.choices((("job_put_unique", {"key": key, "value": value}), ("job_put", {"value": value}), ("job_cancel", {"key": key}),
-                                      ("job_cancel", {"number": rng.choice([*model.jobs, 1])})), (6, 1, 1, 1))[0])
+            steps.append(
+                rng.choices(
+                    (
+                        ("job_put_unique", {"key": key, "value": value}),
+                        ("job_put", {"value": value}),
+                        ("job_cancel", {"key": key}),
+                        ("job_cancel", {"number": rng.choice([*model.jobs, 1])}),
+                    ),
+                    (6, 1, 1, 1),
+                )[0]
+            )
         return steps
 
     def run_transaction(self, model, steps):
@@ -67,12 +86,21 @@ class RandomTransactions(JobQueueTestCase):
                 self.assertEqual((result["refusal"], result["refused_step"]), (refusal, i))
                 return model
             if kind == "job_put_unique" and result["steps"]:
-                self.assertEqual((number, result["steps"][i]["found"]), (after.keys[fields["key"]], after.keys[fields["key"]] == earlier))
+                self.assertEqual(
+                    (number, result["steps"][i]["found"]),
+                    (after.keys[fields["key"]], after.keys[fields["key"]] == earlier),
+                )
         self.assertEqual(result["outcome"], COMMITTED, result)
         return after
 
     def assert_state(self, model):
-        self.assertEqual({job["number"]: {name: job[name] for name in ("key", "value", "phase", "error")} for job in self.scan(limit=7)}, model.jobs)
+        self.assertEqual(
+            {
+                job["number"]: {name: job[name] for name in ("key", "value", "phase", "error")}
+                for job in self.scan(limit=7)
+            },
+            model.jobs,
+        )
         for key, number in model.keys.items():
             self.assertEqual((self.get(key=key) or {}).get("number"), number if number in model.jobs else None)
 

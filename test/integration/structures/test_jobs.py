@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Job queues at the protocol level: every step, refusals, the order of waiting workers, and server kills."""
+
 from __future__ import annotations
 
 import random
@@ -8,7 +9,20 @@ import time
 from typing import Any
 
 from lib import case, txn, wire
-from lib.job_queues import COMMITTED, FAILED, FULL, HOUR_MS, JOB_LOST, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
+from lib.job_queues import (
+    COMMITTED,
+    FAILED,
+    FULL,
+    HOUR_MS,
+    JOB_LOST,
+    KIB,
+    LONG_MS,
+    MIB,
+    NO_JOB,
+    TAKEN,
+    WAITING,
+    JobQueueTestCase,
+)
 from lib.waiting import wait_until
 
 
@@ -19,7 +33,10 @@ class Steps(JobQueueTestCase):
         self.assertEqual([self.put(text) for text in ("a", "b", "c")], [1, 2, 3])
         self.assertEqual(self.put("later", delay_ms=HOUR_MS), 4)
         first = self.take()
-        self.assertEqual((first["number"], first["attempts"], first["value"], first["phase"], first["due_ms"]), (1, 1, {"text": b"a"}, TAKEN, 30000))
+        self.assertEqual(
+            (first["number"], first["attempts"], first["value"], first["phase"], first["due_ms"]),
+            (1, 1, {"text": b"a"}, TAKEN, 30000),
+        )
         self.assertEqual(self.counts(), (2, 1, 1, 0))
         self.commit("job_keep", **self.job_ref(first), lease_ms=HOUR_MS)
         self.assertGreater(self.scan()[0]["due_ms"], 60000)
@@ -31,7 +48,10 @@ class Steps(JobQueueTestCase):
         self.assertEqual(self.refusal("job_done", **self.job_ref(second)), JOB_LOST)  # the retry invalidated the token
         self.assertEqual([self.take()["number"] for _ in range(2)], [3, 2])
         self.assertEqual(self.refusal("job_take"), NO_JOB)
-        self.assertEqual([(job["number"], job["phase"], job["attempts"]) for job in self.scan()], [(2, TAKEN, 2), (3, TAKEN, 1), (4, WAITING, 0)])
+        self.assertEqual(
+            [(job["number"], job["phase"], job["attempts"]) for job in self.scan()],
+            [(2, TAKEN, 2), (3, TAKEN, 1), (4, WAITING, 0)],
+        )
         for value in ({"data": b""}, {"integer": -5}, {"real": 1.5}, {"json": b"[1]"}, {"data": b"x" * 4000}):
             self.commit("job_put", value=value)
             self.assertEqual(self.take()["value"], value)
@@ -48,7 +68,8 @@ class Steps(JobQueueTestCase):
         unused = self.take()
         self.commit("job_retry", **self.job_ref(unused), unused=True)
         self.assertEqual([self.take(lease_ms=1000)["attempts"]], [1])
-        self.assertEqual(self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]["attempts"], 2)  # the first lease expired
+        # the first lease expired
+        self.assertEqual(self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]["attempts"], 2)
         wait_until(lambda: self.refusal("job_take") == NO_JOB and self.counts() == (0, 0, 0, 1))
         self.commit("job_done", **self.job_ref(self.scan()[0]))
         self.assertEqual(self.scan(), [])
@@ -77,7 +98,8 @@ class Steps(JobQueueTestCase):
         self.commit("job_done", **self.job_ref(taken[2]))
         self.assertEqual(self.refusal("job_keep", **self.job_ref(failed[3])), JOB_LOST)
         self.assertEqual(self.counts(), (1, 0, 0, 1))
-        self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)  # This take records the last job's failure, which leaves its listed token valid.
+        # This take records the last job's failure, which leaves its listed token valid.
+        self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)
         self.assertEqual(self.refusal("job_done", **self.job_ref(taken[3])), JOB_LOST)
         self.commit("job_retry", **self.job_ref(failed[3]))
         self.assertEqual(self.counts(), (1, 0, 1, 0))
@@ -145,8 +167,13 @@ class FastPath(JobQueueTestCase):
     def pipeline(self, steps: list[tuple[str, dict[str, Any]]], with_ids: bool = True) -> list[dict[str, Any]]:
         """Sends up to 16 steps at once, and returns their responses in order."""
         self.sequence += 1
-        requests = [self.request(kind, self.session.id(self.sequence, lane=lane) if with_ids else None, **fields) for lane, (kind, fields) in enumerate(steps)]
-        self.connection.raw(b"".join(wire.request("execute_steps", 1000 + i, **fields) for i, fields in enumerate(requests)))
+        requests = [
+            self.request(kind, self.session.id(self.sequence, lane=lane) if with_ids else None, **fields)
+            for lane, (kind, fields) in enumerate(steps)
+        ]
+        self.connection.raw(
+            b"".join(wire.request("execute_steps", 1000 + i, **fields) for i, fields in enumerate(requests))
+        )
         return sorted((self.connection.receive() for _ in steps), key=lambda response: response["id"])
 
     def test_both_paths_keep_one_order(self) -> None:
@@ -155,19 +182,31 @@ class FastPath(JobQueueTestCase):
         taken: list[dict[str, Any]] = []
         for round_number in range(300):
             with_ids, count = rng.random() < 0.8, rng.randint(1, 16)
-            action = rng.choice(["put", "put", "take", "done"] if round_number < 150 else ["put", "take", "take", "done", "done", "retry"])
+            action = rng.choice(
+                ["put", "put", "take", "done"]
+                if round_number < 150
+                else ["put", "take", "take", "done", "done", "retry"]
+            )
             if action == "put":
                 values = [rng.randbytes(rng.choice([1, 100, 200, 1000])) for _ in range(count)]
-                results = [self.result(response) for response in self.pipeline([("job_put", {"value": {"data": data}}) for data in values], with_ids)]
+                results = [
+                    self.result(response)
+                    for response in self.pipeline([("job_put", {"value": {"data": data}}) for data in values], with_ids)
+                ]
                 waiting += sorted((result["steps"][0]["number"], data) for result, data in zip(results, values))
             elif action == "take":
-                results = [self.result(response) for response in self.pipeline(count * [("job_take", {"lease_ms": HOUR_MS})], with_ids)]
+                results = [
+                    self.result(response)
+                    for response in self.pipeline(count * [("job_take", {"lease_ms": HOUR_MS})], with_ids)
+                ]
                 jobs = [result["steps"][0]["jobs"][0] for result in results if result["outcome"] == COMMITTED]
                 self.assertCountEqual([(job["number"], job["value"]["data"]) for job in jobs], waiting[:count])
                 waiting, taken = waiting[count:], taken + jobs
             elif action == "retry" and taken:
                 job = taken.pop()
-                self.assertEqual(self.result(self.pipeline([("job_retry", self.job_ref(job))], with_ids)[0])["outcome"], COMMITTED)
+                self.assertEqual(
+                    self.result(self.pipeline([("job_retry", self.job_ref(job))], with_ids)[0])["outcome"], COMMITTED
+                )
                 waiting.append((job["number"], job["value"]["data"]))
             else:
                 jobs, taken = taken[:count], taken[count:]
@@ -179,8 +218,16 @@ class FastPath(JobQueueTestCase):
 
     def test_bad_step_fails_alone(self) -> None:
         put = ("job_put", {"value": {"data": b"x"}})
-        for bad in (("job_take", {"lease_ms": 1}), ("job_put", {}), ("job_put", {**put[1], "wait_ms": 1}), ("job_take", {"wait_ms": 60001})):
-            self.assertEqual([response["status"] for response in self.pipeline([put, put, bad, put])], ["OK", "OK", "INVALID_ARGUMENT", "OK"])
+        for bad in (
+            ("job_take", {"lease_ms": 1}),
+            ("job_put", {}),
+            ("job_put", {**put[1], "wait_ms": 1}),
+            ("job_take", {"wait_ms": 60001}),
+        ):
+            self.assertEqual(
+                [response["status"] for response in self.pipeline([put, put, bad, put])],
+                ["OK", "OK", "INVALID_ARGUMENT", "OK"],
+            )
         self.assertEqual(self.counts(), (12, 0, 0, 0))
         self.part = {**self.part, "id": self.part["id"] ^ 1}
         self.assertEqual(self.pipeline([put])[0]["status"], "NOT_FOUND")
@@ -196,14 +243,19 @@ class Waiting(JobQueueTestCase):
             worker.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
         for number, wait in enumerate(waits, 1):
             put = self.connection.send("execute_steps", **self.request("job_put", value={"integer": number}))
-            both = {response["id"]: self.result(response) for response in (self.connection.receive(), self.connection.receive())}
+            both = {
+                response["id"]: self.result(response)
+                for response in (self.connection.receive(), self.connection.receive())
+            }
             self.assertEqual([result["outcome"] for result in both.values()], [COMMITTED] * 2, both)
             responses = {name: result["steps"][0] for name, result in both.items()}
             self.assertEqual(set(responses), {put, wait})
             self.assertEqual(responses[wait]["jobs"][0]["number"], number)
         for number in range(5, 9):
             self.put("x")
-        self.assertEqual({self.result(worker.receive())["steps"][0]["jobs"][0]["number"] for worker in workers}, set(range(5, 9)))
+        self.assertEqual(
+            {self.result(worker.receive())["steps"][0]["jobs"][0]["number"] for worker in workers}, set(range(5, 9))
+        )
 
     def test_take_racing_with_the_end_of_a_delay(self) -> None:
         self.open()
@@ -221,9 +273,15 @@ class Waiting(JobQueueTestCase):
     def test_waiting_take_works_after_any_other_request_on_the_connection(self) -> None:
         self.open()
         self.connect().send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
-        others: tuple[tuple[str, dict[str, Any]], ...] = (("status", {}), ("stats", {}), ("clients", {}), ("holders", {"address": 3 * MIB}),
-                                                          ("read", {"address": 3 * MIB, "length": 70000}), ("execute_steps", self.request("job_take")),
-                                                          ("multi", {"reads": [{"address": 3 * MIB, "length": 8}]}))
+        others: tuple[tuple[str, dict[str, Any]], ...] = (
+            ("status", {}),
+            ("stats", {}),
+            ("clients", {}),
+            ("holders", {"address": 3 * MIB}),
+            ("read", {"address": 3 * MIB, "length": 70000}),
+            ("execute_steps", self.request("job_take")),
+            ("multi", {"reads": [{"address": 3 * MIB, "length": 8}]}),
+        )
         for operation, fields in 5 * others:
             self.connection.send(operation, **fields)
             self.connection.send("execute_steps", **self.request("job_take", wait_ms=1))
@@ -321,10 +379,20 @@ class InvalidRequests(JobQueueTestCase):
 
     def test_bad_requests(self) -> None:
         self.open()
-        for kind, fields in (("job_put", {}), ("job_put", {"value": {"data": bytes(MIB + 1)}}), ("job_put", {"value": {"integer": 1}, "delay_ms": 1 << 43}),
-                             ("job_take", {"lease_ms": 999}), ("job_take", {"lease_ms": 86400001}), ("job_keep", {"number": 1, "lease_ms": 1}),
-                             ("job_retry", {"number": 1, "delay_ms": 1 << 43}), ("job_take", {"wait_ms": 60001}), ("job_done", {"number": 1, "wait_ms": 1})):
-            self.assertEqual(self.status("execute_steps", **self.request(kind, **fields)), "INVALID_ARGUMENT", (kind, fields))
+        for kind, fields in (
+            ("job_put", {}),
+            ("job_put", {"value": {"data": bytes(MIB + 1)}}),
+            ("job_put", {"value": {"integer": 1}, "delay_ms": 1 << 43}),
+            ("job_take", {"lease_ms": 999}),
+            ("job_take", {"lease_ms": 86400001}),
+            ("job_keep", {"number": 1, "lease_ms": 1}),
+            ("job_retry", {"number": 1, "delay_ms": 1 << 43}),
+            ("job_take", {"wait_ms": 60001}),
+            ("job_done", {"number": 1, "wait_ms": 1}),
+        ):
+            self.assertEqual(
+                self.status("execute_steps", **self.request(kind, **fields)), "INVALID_ARGUMENT", (kind, fields)
+            )
         part, other = self.part, {"address": 2 * MIB, "length": MIB}
         self.assertEqual(self.status("open_part", part=other, jobs={}, dict={}), "INVALID_ARGUMENT")
         self.assertEqual(self.status("open_part", part=other, jobs={"attempts": 10001}), "INVALID_ARGUMENT")
@@ -332,10 +400,15 @@ class InvalidRequests(JobQueueTestCase):
         self.assertEqual(self.status("open_part", part=part, dict={}), "FAILED_PRECONDITION")
         self.assertEqual(self.status("dict_get", part=part, key=b"x"), "FAILED_PRECONDITION")
         self.assertEqual(self.status("dict_scan", part=part), "FAILED_PRECONDITION")
-        self.assertEqual(self.status("execute_steps", items={"steps": [{"part": part, "dict_check": {"key": b"x"}}]}), "FAILED_PRECONDITION")
+        self.assertEqual(
+            self.status("execute_steps", items={"steps": [{"part": part, "dict_check": {"key": b"x"}}]}),
+            "FAILED_PRECONDITION",
+        )
         self.call_ok("open_part", part=other, dict={})
         self.assertEqual(self.status("job_scan", part=other), "FAILED_PRECONDITION")
-        self.assertEqual(self.status("execute_steps", items={"steps": [{"part": other, "job_take": {}}]}), "FAILED_PRECONDITION")
+        self.assertEqual(
+            self.status("execute_steps", items={"steps": [{"part": other, "job_take": {}}]}), "FAILED_PRECONDITION"
+        )
         self.assertEqual(self.status("job_scan", part={**part, "id": 1}), "NOT_FOUND")
 
     def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
@@ -343,12 +416,23 @@ class InvalidRequests(JobQueueTestCase):
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
         for number in range(300):
             self.put(str(number))
-        for location, data in ((64 * KIB + 2200, b"\xff" * 64), (4096 + 32768, b"\1" * 64), (64, b"\xff" * 16), (64 * KIB + 64, b"\x84\0" * 1024),
-                            (4096, b"\xff" * 32768), (64 * KIB, b"\xff" * 64), (36, b"\xff" * 28)):
+        for location, data in (
+            (64 * KIB + 2200, b"\xff" * 64),
+            (4096 + 32768, b"\1" * 64),
+            (64, b"\xff" * 16),
+            (64 * KIB + 64, b"\x84\0" * 1024),
+            (4096, b"\xff" * 32768),
+            (64 * KIB, b"\xff" * 64),
+            (36, b"\xff" * 28),
+        ):
             self.connection.call("write", address=self.part["address"] + location, data=data)
             seen = set()
             for _ in range(20):
-                for kind, fields in (("job_take", {}), ("job_put", {"value": {"integer": 1}}), ("job_done", {"number": 7, "token": 7})):
+                for kind, fields in (
+                    ("job_take", {}),
+                    ("job_put", {"value": {"integer": 1}}),
+                    ("job_done", {"number": 7, "token": 7}),
+                ):
                     seen.add(self.status("execute_steps", **self.request(kind, **fields)))
             self.assertLessEqual(seen, {"OK", "DATA_LOSS", "NOT_FOUND"})
         self.assertIn("DATA_LOSS", seen)

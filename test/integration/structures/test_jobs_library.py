@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Job queues in the C library: every call, waiting, regions that grow, move or fill up, and workers during server kills."""
+"""Job queues in the C library: every call, waiting, regions that grow, move or fill up, and workers during server
+kills."""
+
 from __future__ import annotations
 
 import subprocess
@@ -18,7 +20,9 @@ class Library(LibraryCase):
 
     def test_worker_survives_an_outage(self) -> None:
         self.open(1)
-        with subprocess.Popen([program("jobs_user"), self.grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
+        with subprocess.Popen(
+            [program("jobs_user"), self.grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        ) as user:
             assert user.stdin is not None and user.stdout is not None
             self.assertEqual(user.stdout.readline(), "at work\n")
             self.grid.kill(0)

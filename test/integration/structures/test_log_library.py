@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Event logs in the C library: every call, regions that grow or move, and a waiting reader during server kills."""
+
 from __future__ import annotations
 
 from lib import case

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Event logs at the protocol level: appending, reading, waiting readers, overwriting, and server kills."""
+
 from __future__ import annotations
 
 import threading
@@ -36,7 +37,10 @@ class EventLogTestCase(unittest.TestCase):
         return self.result(self.connection.call(operation, **fields))
 
     def request(self, value: dict[str, Any], txn_id: Any = None) -> dict[str, Any]:
-        return {**({"id": txn_id} if txn_id else {}), "items": {"steps": [{"part": self.part, "log_append": {"value": value}}]}}
+        return {
+            **({"id": txn_id} if txn_id else {}),
+            "items": {"steps": [{"part": self.part, "log_append": {"value": value}}]},
+        }
 
     def append(self, value: dict[str, Any], txn_id: Any = None) -> int:
         result = self.call_ok("execute_steps", **self.request(value, txn_id))
@@ -53,7 +57,10 @@ class EventLogTestCase(unittest.TestCase):
         return dict(sorted(appended.items()))
 
     def read(self, after: int = 0, **fields: Any) -> list[tuple[int, dict[str, Any]]]:
-        return [(entry["number"], entry["value"]) for entry in self.call_ok("log_read", part=self.part, after=after, **fields)["entries"]]
+        return [
+            (entry["number"], entry["value"])
+            for entry in self.call_ok("log_read", part=self.part, after=after, **fields)["entries"]
+        ]
 
     def read_all(self, after: int = 0) -> list[tuple[int, dict[str, Any]]]:
         found: list[tuple[int, dict[str, Any]]] = []
@@ -69,8 +76,17 @@ class EventLogTestCase(unittest.TestCase):
 class Entries(EventLogTestCase):
     def test_appending_and_reading(self) -> None:
         self.open()
-        self.assertEqual((self.read(), self.state()["first"], self.state()["next"], self.state()["used_bytes"]), ([], 1, 1, 0))
-        values: list[dict[str, Any]] = [{"data": b""}, {"text": "é".encode()}, {"integer": -5}, {"real": 1.5}, {"json": b"[1]"}, {"data": b"x" * 60000}]
+        self.assertEqual(
+            (self.read(), self.state()["first"], self.state()["next"], self.state()["used_bytes"]), ([], 1, 1, 0)
+        )
+        values: list[dict[str, Any]] = [
+            {"data": b""},
+            {"text": "é".encode()},
+            {"integer": -5},
+            {"real": 1.5},
+            {"json": b"[1]"},
+            {"data": b"x" * 60000},
+        ]
         begin = time.time()
         self.assertEqual([self.append(value) for value in values], [1, 2, 3, 4, 5, 6])
         found = self.read_all()
@@ -91,18 +107,23 @@ class Entries(EventLogTestCase):
             time_ms = self.call_ok("log_read", part=self.part, after=after - 1)["entries"][0]["time_ms"]
             self.assertEqual(self.read(after, after_time_ms=time_ms), self.read(after))
             for wait_ms in (0, LONG_MS):
-                response = self.connection.call("log_read", part=self.part, after=after, after_time_ms=time_ms - 1, wait_ms=wait_ms)
+                response = self.connection.call(
+                    "log_read", part=self.part, after=after, after_time_ms=time_ms - 1, wait_ms=wait_ms
+                )
                 self.assertEqual(response["status"], "OUT_OF_RANGE", response)
         self.assertEqual(self.call_ok("log_read", part=self.part, after=3)["after_time_ms"], time_ms)
         for _ in range(20):
             self.append({"data": bytes(40000)})
-        self.assertGreater(self.read(3, after_time_ms=time_ms)[0][0], 4)  # entry 3 was overwritten, and the gap in the numbers shows that
+        # entry 3 was overwritten, and the gap in the numbers shows that
+        self.assertGreater(self.read(3, after_time_ms=time_ms)[0][0], 4)
 
     def test_oldest_entries_are_overwritten(self) -> None:
         self.open()
         count, seen, appended = 30000, 0, {}
         for first in range(0, count, 1000):
-            appended |= self.append_many([{"data": b"%d" % number + bytes(number % 97)} for number in range(first, first + 1000)])
+            appended |= self.append_many(
+                [{"data": b"%d" % number + bytes(number % 97)} for number in range(first, first + 1000)]
+            )
         self.assertEqual(list(appended), list(range(1, count + 1)))
         found = self.read_all()
         oldest = found[0][0]
@@ -127,6 +148,7 @@ class Entries(EventLogTestCase):
                 for lane in range(16):
                     connection.send("execute_steps", **self.request({"integer": client}, session.id(sequence, lane)))
                 numbers.extend(self.result(connection.receive())["steps"][0]["number"] for _ in range(16))
+
         threads = [threading.Thread(target=append, args=(client, self.connect())) for client in range(4)]
         for thread in threads:
             thread.start()
@@ -142,10 +164,16 @@ class Entries(EventLogTestCase):
         other["id"] = self.call_ok("open_part", part=other, dict={})["id"]
         first, count = 1, 40
         for number in range(count):  # enough to fill several blocks
-            steps: list[dict[str, Any]] = [{"part": self.part, "log_append": {"value": {"data": bytes(size) + b"%d" % number}}} for size in (20000, 0, 10000)]
+            steps: list[dict[str, Any]] = [
+                {"part": self.part, "log_append": {"value": {"data": bytes(size) + b"%d" % number}}}
+                for size in (20000, 0, 10000)
+            ]
             steps.insert(1, {"part": other, "dict_add": {"key": b"n", "integer": 1}})
             result = self.call_ok("execute_steps", items={"steps": steps})
-            self.assertEqual((result["outcome"], [step["number"] for step in result["steps"]]), (COMMITTED, [first, 0, first + 1, first + 2]))
+            self.assertEqual(
+                (result["outcome"], [step["number"] for step in result["steps"]]),
+                (COMMITTED, [first, 0, first + 1, first + 2]),
+            )
             self.assertEqual(result["steps"][1]["sum"], {"integer": number + 1})
             first += 3
         found = self.read_all()
@@ -155,7 +183,9 @@ class Entries(EventLogTestCase):
         refused = self.call_ok("execute_steps", items={"steps": [steps[0], duplicate]})
         self.assertEqual((refused["refused_step"], self.state()["next"]), (1, 3 * count + 1))
         long = {"part": self.part, "log_append": {"value": {"data": bytes(40000)}}}
-        self.assertEqual(self.connection.call("execute_steps", items={"steps": [long, long]})["status"], "INVALID_ARGUMENT")
+        self.assertEqual(
+            self.connection.call("execute_steps", items={"steps": [long, long]})["status"], "INVALID_ARGUMENT"
+        )
 
     def test_job_put_after_an_append(self) -> None:
         """Each step has its own limits: the job's value may be longer than a log entry."""
@@ -163,10 +193,18 @@ class Entries(EventLogTestCase):
         jobs = {"address": 2 * MIB, "length": MIB}
         jobs["id"] = self.call_ok("open_part", part=jobs, jobs={})["id"]
         event, *values = {"data": b"x" * 40000}, {"data": b"y" * 100}, {"data": b"z" * 150000}
-        steps = [{"part": self.part, "log_append": {"value": event}}, *[{"part": jobs, "job_put": {"value": value}} for value in values]]
+        steps = [
+            {"part": self.part, "log_append": {"value": event}},
+            *[{"part": jobs, "job_put": {"value": value}} for value in values],
+        ]
         self.assertEqual(self.call_ok("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
         self.assertEqual(self.read(), [(1, event)])
-        taken = [self.call_ok("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]})["steps"][0]["jobs"][0]["value"] for _ in values]
+        taken = [
+            self.call_ok("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]})["steps"][0]["jobs"][0][
+                "value"
+            ]
+            for _ in values
+        ]
         self.assertCountEqual(taken, values)
 
     def test_growing_the_region_keeps_all_entries_and_adds_capacity(self) -> None:
@@ -210,6 +248,7 @@ class Waiting(EventLogTestCase):
                     failures.append((after, response["status"], numbers))
                     return
                 after = numbers[-1]
+
         threads = [threading.Thread(target=follow, args=(self.connect(),)) for _ in range(3)]
         for thread in threads:
             thread.start()
@@ -231,12 +270,15 @@ class Waiting(EventLogTestCase):
         def follow(reader: wire.Connection) -> None:
             after = 0
             while after < count:
-                for entry in self.result(reader.call("log_read", part=self.part, after=after, wait_ms=LONG_MS))["entries"]:
+                for entry in self.result(reader.call("log_read", part=self.part, after=after, wait_ms=LONG_MS))[
+                    "entries"
+                ]:
                     gaps.extend([after] * (entry["number"] != after + 1))
                     received.add((entry["number"], entry["value"]["data"].strip(b"\0")))
                     if entry["number"] <= after:
                         failures.append((after, entry["number"]))
                     after = entry["number"]
+
         append(1)  # already more than the log holds
         threads = [threading.Thread(target=follow, args=(self.connect(),)) for _ in range(2)]
         for thread in threads:
@@ -269,7 +311,8 @@ class ServerKills(EventLogTestCase):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connection = self.connect()
-                self.call_ok("open_part", part=self.part)  # the node must know the region's length before it overwrites entries
+                # the node must know the region's length before it overwrites entries
+                self.call_ok("open_part", part=self.part)
                 request = txn.resend_after_kill(self.connection, request)
             for _ in range(2):  # the second request is a duplicate
                 self.assertEqual(self.call_ok("execute_steps", **request)["steps"][0]["number"], number)
@@ -317,11 +360,14 @@ class InvalidRequests(EventLogTestCase):
         self.assertEqual(self.status("execute_steps", **self.request({"data": b""}), wait_ms=1), "INVALID_ARGUMENT")
         self.assertEqual(self.status("log_read", part=self.part, wait_ms=60001), "INVALID_ARGUMENT")
         self.assertEqual(self.status("log_read"), "INVALID_ARGUMENT")
-        self.assertEqual(self.status("log_read", part=self.part, after=2), "OUT_OF_RANGE")  # the reader would miss entry 2
+        # the reader would miss entry 2
+        self.assertEqual(self.status("log_read", part=self.part, after=2), "OUT_OF_RANGE")
         self.assertEqual(self.status("log_read", part=self.part, after=(1 << 64) - 1), "OUT_OF_RANGE")
         other = {"address": 2 * MIB, "length": MIB}
         self.assertEqual(self.status("open_part", part=other, log={}, jobs={}), "INVALID_ARGUMENT")
-        self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": 64 * KIB}, log={}), "INVALID_ARGUMENT")
+        self.assertEqual(
+            self.status("open_part", part={"address": 2 * MIB, "length": 64 * KIB}, log={}), "INVALID_ARGUMENT"
+        )
         self.assertEqual(self.status("log_read", part=other), "NOT_FOUND")
         self.assertEqual(self.status("log_read", part={**self.part, "id": 1}), "NOT_FOUND")
         for fields in ({"dict": {}}, {"jobs": {}}):
@@ -330,15 +376,25 @@ class InvalidRequests(EventLogTestCase):
             self.assertEqual(self.status(operation, part=self.part, **fields), "FAILED_PRECONDITION")
         self.call_ok("open_part", part=other, jobs={})
         self.assertEqual(self.status("log_read", part=other), "FAILED_PRECONDITION")
-        self.assertEqual(self.status("execute_steps", items={"steps": [{"part": other, "log_append": {"value": {"integer": 1}}}]}), "FAILED_PRECONDITION")
+        self.assertEqual(
+            self.status("execute_steps", items={"steps": [{"part": other, "log_append": {"value": {"integer": 1}}}]}),
+            "FAILED_PRECONDITION",
+        )
 
     def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
         self.open()
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
         self.append_many([{"data": bytes(1000)}] * 100)
         seen = set()
-        for location, data in ((64 * KIB + 30000, b"\xff" * 64), (64 * KIB + 24, b"\xff" * 8), (64 * KIB, b"\xff" * 8), (128 * KIB, b"\xff" * 24),
-                            (44, b"\1\0\0\0"), (40, b"\xff" * 4), (48, b"\xff" * 8)):
+        for location, data in (
+            (64 * KIB + 30000, b"\xff" * 64),
+            (64 * KIB + 24, b"\xff" * 8),
+            (64 * KIB, b"\xff" * 8),
+            (128 * KIB, b"\xff" * 24),
+            (44, b"\1\0\0\0"),
+            (40, b"\xff" * 4),
+            (48, b"\xff" * 8),
+        ):
             self.connection.call("write", address=self.part["address"] + location, data=data)
             for after in (0, 5, 40, 62, 99, 100):
                 seen.add(self.status("log_read", part=self.part, after=after))

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Values of more than 4,000 bytes: checked against a model, with server kills, in full dictionaries and caches, and after stray writes."""
+"""Values of more than 4,000 bytes: checked against a model, with server kills, in full dictionaries and caches, and
+after stray writes."""
+
 from __future__ import annotations
 
 import os
@@ -32,11 +34,20 @@ class LongValueTestCase(DictionaryTestCase):
 
 class Model(LongValueTestCase):
     def random_step(self, rng: random.Random, session: Any, sequence: int, model: dict[bytes, Any]) -> None:
-        """Runs a random step and updates the model. The step may be resent, also after a kill of the server while it is in flight."""
+        """Runs a random step and updates the model. The step may be resent, also after a kill of the server while it is
+        in flight."""
         key, value = rng.choice(KEYS), random_value(rng)
-        kind, fields = rng.choice([("dict_put", {"value": value}), ("dict_put", {"value": value, "want_before": True}),
-                                   ("dict_put", {"value": value, "if_absent": True}), ("dict_put", {"value": value, "if_present": True}),
-                                   ("dict_remove", {}), ("dict_remove", {"want_before": True}), ("dict_renew", {"expire_ms": 10 ** 9})])
+        kind, fields = rng.choice(
+            [
+                ("dict_put", {"value": value}),
+                ("dict_put", {"value": value, "want_before": True}),
+                ("dict_put", {"value": value, "if_absent": True}),
+                ("dict_put", {"value": value, "if_present": True}),
+                ("dict_remove", {}),
+                ("dict_remove", {"want_before": True}),
+                ("dict_renew", {"expire_ms": 10**9}),
+            ]
+        )
         before = model.get(key)
         request = {"id": session.id(sequence), "items": {"steps": [{"part": self.part, kind: {"key": key, **fields}}]}}
         if rng.randrange(25) == 0:  # kill the server before the response
@@ -47,11 +58,19 @@ class Model(LongValueTestCase):
             self.grid.kill(0)
             self.grid.start(0)
             self.connect()
-            self.assertIn(self.get(key), (before, None if kind == "dict_remove" else before if kind == "dict_renew" else value))
+            self.assertIn(
+                self.get(key), (before, None if kind == "dict_remove" else before if kind == "dict_renew" else value)
+            )
             request = txn.resend_after_kill(self.connection, request)
         for _ in range(rng.choice([1, 1, 2])):
             result = self.step(kind, key, request["id"], **fields)
-            refused = PRESENT if fields.get("if_absent") and before else ABSENT if fields.get("if_present") and not before else 0
+            refused = (
+                PRESENT
+                if fields.get("if_absent") and before
+                else ABSENT
+                if fields.get("if_present") and not before
+                else 0
+            )
             self.assertEqual((result["outcome"], result["refusal"]), (ABORTED if refused else COMMITTED, refused))
             if refused:
                 continue
@@ -88,7 +107,9 @@ class Model(LongValueTestCase):
         version = self.commit("dict_put", b"ana", value={"text": b"x" * 5000})["version"]
         self.assertEqual(self.refusal("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version + 1), VERSION)
         self.assertEqual(self.refusal("dict_add", b"ana", integer=1), TYPE)
-        self.assertGreater(self.commit("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version)["version"], version)
+        self.assertGreater(
+            self.commit("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version)["version"], version
+        )
         self.assertEqual(self.get(b"ana"), {"text": b"y" * 5000})
         self.assertEqual(self.refusal("dict_remove", b"ana", if_version=version), VERSION)
         self.commit("dict_put", b"ana", value={"integer": 5})
@@ -103,13 +124,23 @@ class Model(LongValueTestCase):
 
         def put(key: bytes, number: int, **fields: Any) -> dict[str, Any]:
             return {"part": self.part, "dict_put": {"key": key, "value": values[number], **fields}}
-        steps = [put(b"ana", 1, want_before=True), put(b"ana", 2, want_before=True), put(b"bo", 3), {"part": self.part, "dict_renew": {"key": b"bo"}}]
+
+        steps = [
+            put(b"ana", 1, want_before=True),
+            put(b"ana", 2, want_before=True),
+            put(b"bo", 3),
+            {"part": self.part, "dict_renew": {"key": b"bo"}},
+        ]
         for _ in range(2):
             result = self.call_ok("execute_steps", id=session.id(1), items={"steps": steps})
-            self.assertEqual([one["entry"]["value"] for one in result["steps"] if "entry" in one], [values[0], values[1], values[3]])
+            self.assertEqual(
+                [one["entry"]["value"] for one in result["steps"] if "entry" in one], [values[0], values[1], values[3]]
+            )
             self.assertEqual(self.scan(), {b"ana": values[2], b"bo": values[3]})
         used = self.usage()
-        refused = self.call_ok("execute_steps", id=session.id(2), items={"steps": [put(b"ana", 3), put(b"bo", 0, if_absent=True)]})
+        refused = self.call_ok(
+            "execute_steps", id=session.id(2), items={"steps": [put(b"ana", 3), put(b"bo", 0, if_absent=True)]}
+        )
         self.assertEqual((refused["refused_step"], refused["refusal"]), (1, PRESENT))
         self.assertEqual((self.scan(), self.usage()), ({b"ana": values[2], b"bo": values[3]}, used))
 
@@ -125,6 +156,7 @@ class Model(LongValueTestCase):
                     step = {"part": self.part, "dict_put": {"key": b"ana", "value": value}}
                     connection.call("execute_steps", items={"steps": [step]})
             finished.set()
+
         thread = threading.Thread(target=write)
         thread.start()
         while not finished.is_set():
@@ -166,7 +198,10 @@ class Capacity(LongValueTestCase):
         while self.step("dict_put", b"%d" % number, value={"data": bytes(5000)})["outcome"] == COMMITTED:
             number += 1
         found = self.scan()
-        steps = [{"part": self.part, "dict_put": {"key": b"new %d" % key, "value": {"data": bytes(5000)}}} for key in range(100)]
+        steps = [
+            {"part": self.part, "dict_put": {"key": b"new %d" % key, "value": {"data": bytes(5000)}}}
+            for key in range(100)
+        ]
         for _ in range(2):
             result = self.call_ok("execute_steps", items={"steps": steps})
             self.assertEqual((result["outcome"], result["refusal"]), (ABORTED, FULL))
@@ -233,7 +268,12 @@ class Capacity(LongValueTestCase):
 class Jobs(LongValueTestCase):
     def job_step(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
         """Runs a step that must commit, and returns its result."""
-        result = self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), wait_ms=wait_ms, items={"steps": [{"part": self.part, kind: fields}]})
+        result = self.call_ok(
+            "execute_steps",
+            **({"id": txn_id} if txn_id else {}),
+            wait_ms=wait_ms,
+            items={"steps": [{"part": self.part, kind: fields}]},
+        )
         self.assertEqual(result["outcome"], COMMITTED, result)
         found: dict[str, Any] = result["steps"][0]
         return found
@@ -292,6 +332,7 @@ class SnapshotsAndCopies(LongValueTestCase):
                         number += 1
                         put = {"key": b"ana", "value": {"data": b"%c" % (97 + number % 26) * (300000 + number % 7)}}
                         connection.call("execute_steps", items={"steps": [{"part": self.part, "dict_put": put}]})
+
             thread = threading.Thread(target=write)
             thread.start()
             files = []
@@ -315,14 +356,20 @@ class SnapshotsAndCopies(LongValueTestCase):
             session, rng, model = txn.Session(self.connection), random.Random(3), {}
             for sequence in range(1, 101):
                 key, value = rng.choice(KEYS), random_value(rng)
-                last = {"id": session.id(sequence), "items": {"steps": [{"part": self.part, "dict_put": {"key": key, "value": value, "want_before": True}}]}}
+                last = {
+                    "id": session.id(sequence),
+                    "items": {
+                        "steps": [{"part": self.part, "dict_put": {"key": key, "value": value, "want_before": True}}]
+                    },
+                }
                 response = self.call_ok("execute_steps", **last)
                 model[key] = value
             grid.wait_for_copies(0)
             grid.lose()
             wait_until(lambda: grid.serves(second=True))
             with wire.Connection(grid.second_port()) as self.connection:
-                self.assertEqual(self.call_ok("execute_steps", **last), response)  # a repeated request gets the recorded result
+                # a repeated request gets the recorded result
+                self.assertEqual(self.call_ok("execute_steps", **last), response)
                 self.assertEqual(self.scan(), model)
                 self.commit("dict_put", b"ana", value={"data": b"x" * 100000})
                 self.assertEqual(self.get(b"ana"), {"data": b"x" * 100000})
@@ -338,10 +385,15 @@ class Damage(LongValueTestCase):
         for number in range(400):
             key = rng.choice(KEYS)
             location = rng.randrange(64 * KIB, MIB - 64)
-            self.connection.call("write", address=self.part["address"] + location, data=rng.randbytes(rng.randrange(1, 64)))
+            self.connection.call(
+                "write", address=self.part["address"] + location, data=rng.randbytes(rng.randrange(1, 64))
+            )
             put = {"key": key, "value": random_value(rng, 100 * KIB), "want_before": rng.randrange(2) == 1}
-            for request in (("dict_get", {"part": self.part, "key": key}), ("dict_scan", {"part": self.part}),
-                            ("execute_steps", {"items": {"steps": [{"part": self.part, "dict_put": put}]}})):
+            for request in (
+                ("dict_get", {"part": self.part, "key": key}),
+                ("dict_scan", {"part": self.part}),
+                ("execute_steps", {"items": {"steps": [{"part": self.part, "dict_put": put}]}}),
+            ):
                 statuses.add(self.connection.call(request[0], **request[1])["status"])
         self.assertIn("DATA_LOSS", statuses)
         self.assertLessEqual(statuses, {"OK", "DATA_LOSS"})

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries and queues in a grid that is resized to more or fewer nodes. Each region ends up on a single node again, with all its data.
+"""Dictionaries and queues in a grid that is resized to more or fewer nodes. Each region ends up on a single node again,
+with all its data.
 
 MCOMP_ENTRIES=1000000 runs the tests with more entries."""
+
 from __future__ import annotations
 
 import json
@@ -23,24 +25,47 @@ SHAPES = [(4, 8), (3, 12), (1, 32), (8, 5)]  # (nodes, MiB per node)
 class Resizing(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size=f"{16 * SCALE}MiB", snapd=True))
-        for name, at, size in (("dict/first", 6, 4), ("dict/second", 10, 4), ("jobs/mails", 14, 2), ("dict/third", 23, 2)):
+        for name, at, size in (
+            ("dict/first", 6, 4),
+            ("dict/second", 10, 4),
+            ("jobs/mails", 14, 2),
+            ("dict/third", 23, 2),
+        ):
             self.grid.mcomp("region", "create", name, size * SCALE * MIB, "--at", at * SCALE * MIB)
         self.grid.mcomp("write", 16 * SCALE * MIB, "--text", "data without a name")
         self.grid.mcomp("dict", "create", "spread", 2 * SCALE * MIB, "--nodes", "all")
-        self.entries = [f'{{"key": "user {number}", "value": {{"id": {number}, "cart": [{number % 7}]}}}}' for number in range(ENTRIES)]
-        for name, part in (("first", self.entries), ("second", self.entries[:100]), ("third", self.entries[:1000]), ("spread", self.entries)):
+        self.entries = [
+            f'{{"key": "user {number}", "value": {{"id": {number}, "cart": [{number % 7}]}}}}'
+            for number in range(ENTRIES)
+        ]
+        for name, part in (
+            ("first", self.entries),
+            ("second", self.entries[:100]),
+            ("third", self.entries[:1000]),
+            ("spread", self.entries),
+        ):
             self.grid.mcomp("dict", "load", name, "-", stdin="\n".join(part).encode())
         for number in range(JOBS):
             self.grid.mcomp("jobs", "put", "mails", number)
 
     def assert_intact(self, grid: Grid, moved: bool) -> None:
         """Asserts that no data is lost, and that every structure is usable."""
-        regions = {region["name"]: region for region in json.loads(grid.mcomp("--json", "region", "list").stdout)["regions"]}
+        regions = {
+            region["name"]: region for region in json.loads(grid.mcomp("--json", "region", "list").stdout)["regions"]
+        }
         self.assertEqual([region["nodes"] for region in regions.values() if len(region["nodes"]) != 1], [])
         self.assertEqual(regions["dict/first"]["address"] != 6 * SCALE * MIB, moved)
-        for name, part in (("first", self.entries), ("second", self.entries[:100]), ("third", self.entries[:1000]), ("spread", self.entries)):
+        for name, part in (
+            ("first", self.entries),
+            ("second", self.entries[:100]),
+            ("third", self.entries[:1000]),
+            ("spread", self.entries),
+        ):
             self.assertEqual(sorted(grid.mcomp("dict", "save", name, "-").stdout.decode().splitlines()), sorted(part))
-        self.assertEqual([grid.mcomp("jobs", "take", "mails").stdout.decode().strip() for _ in range(JOBS)], [str(number) for number in range(JOBS)])
+        self.assertEqual(
+            [grid.mcomp("jobs", "take", "mails").stdout.decode().strip() for _ in range(JOBS)],
+            [str(number) for number in range(JOBS)],
+        )
         grid.mcomp("dict", "load", "first", "-", stdin=b'{"key": "new", "value": 1}')
         self.assertEqual(grid.mcomp("dict", "get", "first", "new").stdout, b"1\n")
         self.assertEqual(grid.mcomp("read", 16 * SCALE * MIB, 19, "--raw").stdout, b"data without a name")
@@ -69,7 +94,10 @@ class Resizing(unittest.TestCase):
         file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
         with Grid(nodes=16, segment_size=f"{2 * SCALE}MiB") as grid:
             done = grid.mcomp("snapshot", "restore", "--yes", file)
-            self.assertRegex(done.stderr.decode(), "the region dict/(first|second) cannot be used: it has to be on one node, and fits on none of them")
+            self.assertRegex(
+                done.stderr.decode(),
+                "the region dict/(first|second) cannot be used: it has to be on one node, and fits on none of them",
+            )
             self.assertEqual(len(grid.mcomp("dict", "save", "third", "-").stdout.splitlines()), 1000)
 
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Expiry, delays, leases and limiters follow elapsed time, and log timestamps follow the wall clock, however the wall clock is stepped."""
+"""Expiry, delays, leases and limiters follow elapsed time, and log timestamps follow the wall clock, however the wall
+clock is stepped."""
+
 from __future__ import annotations
 
 import struct
@@ -21,7 +23,8 @@ MIB = 1 << 20
 DICT, QUEUE, LOG = ({"address": index * MIB, "length": MIB} for index in range(3))
 HOUR_MS, DAY_S = 3600000, 86400
 LONG_MS = 10 * HOUR_MS  # Longer than the test, but shorter than the steps of the wall clock.
-CLOCK_AT, CLOCK = 80, struct.Struct("<QQQQ")  # The stored clock: its time, the boot id, the uptime and the wall-clock time.
+# The stored clock: its time, the boot id, the uptime and the wall-clock time.
+CLOCK_AT, CLOCK = 80, struct.Struct("<QQQQ")
 
 
 class ClockTestCase(unittest.TestCase):
@@ -44,7 +47,9 @@ class ClockTestCase(unittest.TestCase):
         return self.call_ok("dict_get", part=DICT, key=key).get("entry")
 
     def allow(self, kind: str, period_ms: int = LONG_MS) -> Any:
-        return self.step(DICT, kind, key=f"{kind} {period_ms}".encode(), count=1, limit=1, period_ms=period_ms)["allowance"]
+        return self.step(DICT, kind, key=f"{kind} {period_ms}".encode(), count=1, limit=1, period_ms=period_ms)[
+            "allowance"
+        ]
 
     def fill(self) -> None:
         """Stores one item for each kind of stored time."""
@@ -59,10 +64,14 @@ class ClockTestCase(unittest.TestCase):
         self.step(QUEUE, "job_put", value={"text": b"delayed"}, delay_ms=LONG_MS)
 
     def check(self, offset_s: int) -> None:
-        """Checks that the times from fill() are unchanged, that new ones elapse, and that the times for clients are those of the wall clock."""
+        """Checks that the times from fill() are unchanged, that new ones elapse, and that the times for clients are
+        those of the wall clock."""
         jobs = self.call_ok("job_scan", part=QUEUE)["jobs"]
-        left = [self.get(b"session")["left_ms"], *(self.allow(kind)["retry_after_ms"] for kind in ("dict_allow", "dict_allow_strict")),
-                *(job["due_ms"] for job in jobs)]
+        left = [
+            self.get(b"session")["left_ms"],
+            *(self.allow(kind)["retry_after_ms"] for kind in ("dict_allow", "dict_allow_strict")),
+            *(job["due_ms"] for job in jobs),
+        ]
         self.assertEqual([round(ms / HOUR_MS) for ms in left], [10] * 5)
         self.assertIsNone(self.get(b"expired"))
         self.assertIsNone(self.step(QUEUE, "job_take"))
@@ -77,11 +86,17 @@ class ClockTestCase(unittest.TestCase):
 
         def hours_ahead(seconds: float) -> int:
             return round((seconds - time.time() - offset_s) / 3600)
+
         append = {"part": LOG, "log_append": {"value": {"integer": 1}}}
         for steps in [append], [append, append]:
             number = self.call_ok("execute_steps", items={"steps": steps})["steps"][-1]["number"]
-            self.assertEqual(hours_ahead(self.call_ok("log_read", part=LOG, after=number - 1)["entries"][0]["time_ms"] / 1000), 0)
-        wait_until(lambda: hours_ahead(self.get(b"dict_allow %d" % LONG_MS)["value"]["limited_until"] / 10 ** 6) == 10, what="limited_until to follow")
+            self.assertEqual(
+                hours_ahead(self.call_ok("log_read", part=LOG, after=number - 1)["entries"][0]["time_ms"] / 1000), 0
+            )
+        wait_until(
+            lambda: hours_ahead(self.get(b"dict_allow %d" % LONG_MS)["value"]["limited_until"] / 10**6) == 10,
+            what="limited_until to follow",
+        )
 
     def check_after_steps(self, interrupt: Callable[[], object]) -> None:
         self.fill()
@@ -111,6 +126,7 @@ class SameBoot(ClockTestCase):
             grid.kill()
             grid.restart()
             self.connect(grid.port())
+
         self.check_after_steps(restart)
 
     def test_across_a_replay_of_the_journal(self) -> None:
@@ -123,6 +139,7 @@ class SameBoot(ClockTestCase):
             grid.cut_power(0)
             grid.start(0)
             self.connect(grid.port())
+
         self.check_after_steps(cut_power)
 
     def test_across_a_takeover(self) -> None:
@@ -167,13 +184,18 @@ class OtherBoot(ClockTestCase):
         stored = [(part, self.stored_clock(part)) for part in (DICT, QUEUE)]
         self.clock.set(offset_s)
         for part, (time_us, boot_id, uptime_us, wall_us) in stored:
-            self.call_ok("write", address=part["address"] + CLOCK_AT, data=CLOCK.pack(time_us, boot_id ^ 2, uptime_us, wall_us))
+            self.call_ok(
+                "write", address=part["address"] + CLOCK_AT, data=CLOCK.pack(time_us, boot_id ^ 2, uptime_us, wall_us)
+            )
 
     def test_clock_step_before_a_reboot_is_ignored_even_without_later_writes(self) -> None:
         self.new_grid()
         self.fill()
         self.clock.set(DAY_S)
-        wait_until(lambda: all(self.stored_clock(part)[3] / 10 ** 6 > time.time() + DAY_S / 2 for part in (DICT, QUEUE)), what="the clocks to be saved")
+        wait_until(
+            lambda: all(self.stored_clock(part)[3] / 10**6 > time.time() + DAY_S / 2 for part in (DICT, QUEUE)),
+            what="the clocks to be saved",
+        )
         self.reboot(DAY_S)
         self.check(DAY_S)
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Workers in the C library: priorities, outages, graceful stops, backoff and failed jobs."""
+
 import subprocess
 import zlib
 
@@ -18,7 +19,14 @@ class Workers(LibraryCase):
         node = zlib.crc32(b"a") % 2
         self.assertNotEqual(node, zlib.crc32(b"d") % 2)
         grid = self.enterContext(Grid(nodes=2, segment_size="8MiB"))
-        user = self.enterContext(subprocess.Popen([program("worker_user"), grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        user = self.enterContext(
+            subprocess.Popen(
+                [program("worker_user"), grid.config, "outage"],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+        )
         self.addCleanup(user.kill)
         for request, act in (("kill the node of the first queue\n", grid.kill), ("start it\n", grid.start)):
             self.assertEqual(user.stdout.readline(), request)

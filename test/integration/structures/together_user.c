@@ -2,7 +2,8 @@
 /** Tests C library transactions that change dictionaries and job queues, for test_jobs_library.py:
  *
  *      together_user CONFIG calls|grows|gone|long|nodes   Runs that group of checks, and prints the first failure.
- *      together_user CONFIG work JOBS                     Runs jobs in several threads, and counts each in the transaction that completes it.
+ *      together_user CONFIG work JOBS                     Runs jobs in several threads, and counts each in the
+ *                                                         transaction that completes it.
  *
  *  Exits with 0 if all checks pass. */
 #include <pthread.h>
@@ -39,7 +40,8 @@ static int64_t get_integer(struct mcomp_dict *dict, const char *key)
     return found;
 }
 
-static void test_refusals(struct mcomp_txn *txn, struct mcomp_dict *one, struct mcomp_jobs *mails, const struct mcomp_job *job)
+static void test_refusals(struct mcomp_txn *txn, struct mcomp_dict *one, struct mcomp_jobs *mails,
+                          const struct mcomp_job *job)
 {
     struct mcomp_txn_result result;
     const uint64_t zero = 0;
@@ -48,7 +50,8 @@ static void test_refusals(struct mcomp_txn *txn, struct mcomp_dict *one, struct 
     EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
     EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, job, &error));
     EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
-    CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 0 && mcomp_txn_refused(txn, &step) == MCOMP_NOT_FOUND && step == 1);
+    CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 0 &&
+          mcomp_txn_refused(txn, &step) == MCOMP_NOT_FOUND && step == 1);
     mcomp_txn_reset(txn);
     EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &error));
     EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
@@ -57,7 +60,8 @@ static void test_refusals(struct mcomp_txn *txn, struct mcomp_dict *one, struct 
     EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
     EXPECT(MCOMP_OK, mcomp_txn_compare(txn, WORD, &zero, sizeof zero, &error));
     EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
-    CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 1 && mcomp_txn_refused(txn, NULL) == MCOMP_OK);
+    CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 1 &&
+          mcomp_txn_refused(txn, NULL) == MCOMP_OK);
     mcomp_txn_wait(txn, 1);
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_text("1"), 0, NULL, &error));
@@ -97,7 +101,8 @@ static void test_calls(void)
 static struct mcomp_dict *open_dict_on_node(const char *region, uint32_t node)
 {
     struct mcomp_region *created;
-    enum mcomp_status status = mcomp_region_create(grid, region, 1 << 20, &(struct mcomp_region_options){.on_node = 1, .node = node}, &created, T, &error);
+    enum mcomp_status status = mcomp_region_create(
+        grid, region, 1 << 20, &(struct mcomp_region_options){.on_node = 1, .node = node}, &created, T, &error);
     CHECK(status == MCOMP_OK || status == MCOMP_ALREADY_EXISTS);
     if (status == MCOMP_OK)
         mcomp_region_close(created);
@@ -146,7 +151,9 @@ static void test_multiple_nodes(void)
         EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, north, "turns", 5, mcomp_integer(1), 0, NULL, &error));
         for (int i = 0; i < 20; i++) {
             size_t bytes = (size_t)snprintf(key, sizeof key, "%d %d", turn, i);
-            EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, south, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+            EXPECT(MCOMP_OK,
+                   mcomp_txn_dict_put(txn, south, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0,
+                                      MCOMP_PUT_ALWAYS, &error));
         }
         EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
@@ -190,7 +197,8 @@ static void test_oversized_transaction(void)
     struct mcomp_txn *txn;
     EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
     for (uint64_t i = 0; i <= mcomp_max_message(grid) / sizeof value; i++)
-        EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value),
+                                            0, MCOMP_PUT_ALWAYS, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
     CHECK(strstr(error.text, "max_message"));
     mcomp_txn_end(txn);
@@ -201,7 +209,8 @@ static void test_oversized_transaction(void)
 static void test_growth(void)
 {
     static const char value[1500];
-    struct mcomp_dict *other = open_dict("other", 1 << 20), *one = open_dict("one", 1 << 20); /* `one` is created last, so it has free space after it */
+    /* `one` is created last, so it has free space after it */
+    struct mcomp_dict *other = open_dict("other", 1 << 20), *one = open_dict("one", 1 << 20);
     struct mcomp_txn *txn;
     char key[32];
     EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
@@ -210,7 +219,9 @@ static void test_growth(void)
         EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, other, "turns", 5, mcomp_integer(1), 0, NULL, &error));
         for (int i = 0; i < 20; i++) {
             size_t bytes = (size_t)snprintf(key, sizeof key, "%d %d", turn, i);
-            EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+            EXPECT(MCOMP_OK,
+                   mcomp_txn_dict_put(txn, one, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0,
+                                      MCOMP_PUT_ALWAYS, &error));
         }
         EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
@@ -235,7 +246,8 @@ static void *worker_main(void *arg)
     while (mcomp_jobs_take(jobs, 0, 0, &job, T, &error) == MCOMP_OK) {
         mcomp_txn_reset(txn);
         EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, jobs, &job, &error));
-        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, counts, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, &error));
+        EXPECT(MCOMP_OK,
+               mcomp_txn_dict_add(txn, counts, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, &error));
         EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
     mcomp_txn_end(txn);
@@ -271,8 +283,9 @@ static void do_jobs(long count)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"calls", test_calls}, {"grows", test_growth}, {"gone", test_dropped_region},
-        {"long", test_oversized_transaction}, {"nodes", test_multiple_nodes}, {0},
+        {"calls", test_calls},          {"grows", test_growth},
+        {"gone", test_dropped_region},  {"long", test_oversized_transaction},
+        {"nodes", test_multiple_nodes}, {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests workers and failed jobs through the C library, for test_worker_library.py.
  *
- *      worker_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if all pass. */
+ *      worker_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if
+ *                                  all pass. */
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -52,8 +53,10 @@ static void expect_job(size_t queue, int64_t integer)
 
 static void test_backoff(void)
 {
-    const struct mcomp_backoff growing = {.pause_ms = 1000, .factor = 2, .max_pause_ms = 60000}, constant = {.pause_ms = 2 * HOUR_MS};
-    static const uint64_t limits[][2] = {{0, 1000}, {1, 1000}, {2, 2000}, {6, 32000}, {7, 60000}, {10000, 60000}, {UINT32_MAX, 60000}};
+    const struct mcomp_backoff growing = {.pause_ms = 1000, .factor = 2, .max_pause_ms = 60000},
+                               constant = {.pause_ms = 2 * HOUR_MS};
+    static const uint64_t limits[][2] = {{0, 1000},  {1, 1000},      {2, 2000},          {6, 32000},
+                                         {7, 60000}, {10000, 60000}, {UINT32_MAX, 60000}};
     for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
         uint64_t low = UINT64_MAX, high = 0, limit = limits[i][1];
         for (unsigned sample = 0; sample < 200; sample++) {
@@ -199,7 +202,8 @@ static const char *fail(void *calls, const struct mcomp_job *job, size_t queue)
 static void check_failed_job(void *count, const struct mcomp_job_info *info)
 {
     CHECK(info->job.state == MCOMP_JOB_FAILED && info->failed_at_ms > 0 && strcmp(info->error, "Latin-1: ?") == 0);
-    CHECK(info->key_bytes == sizeof info->job.value.integer && memcmp(info->key, &info->job.value.integer, info->key_bytes) == 0);
+    CHECK(info->key_bytes == sizeof info->job.value.integer &&
+          memcmp(info->key, &info->job.value.integer, info->key_bytes) == 0);
     ++*(unsigned *)count;
 }
 
@@ -214,7 +218,8 @@ static void test_failures(void)
     for (int64_t i = 0; i < FAILED_JOBS; i++) {
         mcomp_txn_reset(txn);
         for (int copy = 0; copy < 2; copy++)
-            EXPECT(MCOMP_OK, mcomp_txn_jobs_put_unique(txn, queues[0], &i, sizeof i, mcomp_integer(i), 0, &numbers[copy], &added[copy], &error));
+            EXPECT(MCOMP_OK, mcomp_txn_jobs_put_unique(txn, queues[0], &i, sizeof i, mcomp_integer(i), 0,
+                                                       &numbers[copy], &added[copy], &error));
         EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
         CHECK(added[0] && !added[1] && numbers[0] == numbers[1]);
     }
@@ -235,14 +240,19 @@ static void test_failures(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"backoff", test_backoff}, {"priority", test_priority}, {"outage", test_outage},
-        {"stop", test_stop_while_waiting}, {"grace", test_grace}, {"failures", test_failures},
+        {"backoff", test_backoff},
+        {"priority", test_priority},
+        {"outage", test_outage},
+        {"stop", test_stop_while_waiting},
+        {"grace", test_grace},
+        {"failures", test_failures},
         {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], &(struct mcomp_options){.timeout_ms = T}, &error));
     for (size_t queue = 0; queue < 2; queue++)
-        EXPECT(MCOMP_OK, mcomp_jobs_open(grid, queue ? "d" : "a", &(struct mcomp_jobs_options){.attempts = 2}, &queues[queue], T, &error));
+        EXPECT(MCOMP_OK, mcomp_jobs_open(grid, queue ? "d" : "a", &(struct mcomp_jobs_options){.attempts = 2},
+                                         &queues[queue], T, &error));
     run_group(groups, argv[2]);
     mcomp_worker_close(worker);
     mcomp_jobs_close(queues[0]);

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Packages the programs of the release build, so that the image needs no compiler and no second build."""
+
 import glob
 import os
 import re
@@ -17,7 +18,9 @@ Description: programs of a release build, for tests
 
 
 def output(*command, **options):
-    return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True, **options).stdout.strip()
+    return subprocess.run(
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True, **options
+    ).stdout.strip()
 
 
 def can_run_there():
@@ -45,18 +48,41 @@ def make_package(folder, name, destination, files):
     architecture = output("dpkg", "--print-architecture")
     with open(os.path.join(root, "DEBIAN", "control"), "w", encoding="utf-8") as file:
         file.write(CONTROL.format(name=name, architecture=architecture, needs=needs(programs)))
-    output("dpkg-deb", "--root-owner-group", "-Zgzip", "--build", root, os.path.join(folder, f"{name}_0_{architecture}.deb"))
+    output(
+        "dpkg-deb",
+        "--root-owner-group",
+        "-Zgzip",
+        "--build",
+        root,
+        os.path.join(folder, f"{name}_0_{architecture}.deb"),
+    )
     shutil.rmtree(root)
 
 
 def make_context(top, folder):
-    """Create the `docker build` context: the packages, and docker/Dockerfile with a first stage that uses them. Returns the Dockerfile's path."""
+    """Create the `docker build` context: the packages, and docker/Dockerfile with a first stage that uses them. Returns
+    the Dockerfile's path."""
     output(os.path.join(top, "scripts", "build"), "release")
     source = os.path.join(top, "build", "release", "src")
-    make_package(folder, "mcomp", "usr/bin", [os.path.join(source, name) for name in ("server/mcompd", "snapd/mcomp-snapd", "cli/mcomp")])
-    make_package(folder, "libmcomp0", f"usr/lib/{output('gcc', '-print-multiarch')}", glob.glob(os.path.join(source, "client", "libmcomp.so.*")))
+    make_package(
+        folder,
+        "mcomp",
+        "usr/bin",
+        [os.path.join(source, name) for name in ("server/mcompd", "snapd/mcomp-snapd", "cli/mcomp")],
+    )
+    make_package(
+        folder,
+        "libmcomp0",
+        f"usr/lib/{output('gcc', '-print-multiarch')}",
+        glob.glob(os.path.join(source, "client", "libmcomp.so.*")),
+    )
     with open(os.path.join(top, "docker", "Dockerfile"), encoding="utf-8") as file:
-        text, changed = re.subn(r"(?<=^FROM \$\{BASE\} AS build\n).*?(?=^FROM )", "COPY *.deb /packages/\n\n", file.read(), flags=re.M | re.S)
+        text, changed = re.subn(
+            r"(?<=^FROM \$\{BASE\} AS build\n).*?(?=^FROM )",
+            "COPY *.deb /packages/\n\n",
+            file.read(),
+            flags=re.M | re.S,
+        )
     if changed != 1:
         raise RuntimeError("docker/Dockerfile has no stage `build` that begins with ${BASE}")
     with open(os.path.join(folder, "Dockerfile"), "w", encoding="utf-8") as file:

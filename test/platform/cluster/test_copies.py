@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests the production setup of compose.copies.yaml, two copies with a journal: as shipped, and with TLS. No acknowledged write may be lost."""
+"""Tests the production setup of compose.copies.yaml, two copies with a journal: as shipped, and with TLS. No
+acknowledged write may be lost."""
+
 import json
 import os
 import threading
@@ -14,13 +16,15 @@ WRITES = 2
 
 
 def machine(i):
-    """Return the containers that share a machine's memory: node i's home processes and the previous node's second processes."""
+    """Return the containers that share a machine's memory: node i's home processes and the previous node's second
+    processes."""
     before = (i - 1) % NODES
     return [f"mcompd-{i}", f"snapd-{i}", f"second-{before}", f"second-snapd-{before}", f"memory-{i}"]
 
 
 class Writer(threading.Thread):
-    """Writes increasing numbers to one address on each node and reads them back, with a new client each time. Stops at the first error."""
+    """Writes increasing numbers to one address on each node and reads them back, with a new client each time. Stops at
+    the first error."""
 
     def __init__(self, cluster):
         super().__init__(daemon=True)
@@ -70,7 +74,9 @@ class TwoCopies(unittest.TestCase):
 
     def wait_for_two_copies(self):
         nodes = NODES + self.cluster.added
-        wait_until(lambda: sorted(self.roles()) == ["backup"] * nodes + ["primary"] * nodes, what="two copies of all nodes")
+        wait_until(
+            lambda: sorted(self.roles()) == ["backup"] * nodes + ["primary"] * nodes, what="two copies of all nodes"
+        )
         expected = f"{nodes} of {nodes} nodes have all their data on two disks".encode()
         wait_until(lambda: expected in self.cluster.mcomp("doctor", check=False).stdout, what="two disks for all nodes")
 
@@ -92,7 +98,17 @@ class Shipped(TwoCopies):
 
         cluster.kill_all()
         for memory in (*containers.HOLDERS, "memory-3", "second-memory-3"):
-            left = docker("run", "--rm", "--network", "none", "--volume", f"{cluster.name}_{memory}:/memory:nocopy", containers.ENGINE.base, "ls", "/memory")
+            left = docker(
+                "run",
+                "--rm",
+                "--network",
+                "none",
+                "--volume",
+                f"{cluster.name}_{memory}:/memory:nocopy",
+                containers.ENGINE.base,
+                "ls",
+                "/memory",
+            )
             self.assertEqual(left, "", memory)
         cluster.up()
 
@@ -117,7 +133,7 @@ class WithTls(TwoCopies):
         data = os.urandom(2 * MIB * NODES)
         self.wait_for_two_copies()
         for node in range(NODES):
-            self.cluster.mcomp("load", "-", node * K + MIB, stdin=data[node * 2 * MIB:(node + 1) * 2 * MIB])
+            self.cluster.mcomp("load", "-", node * K + MIB, stdin=data[node * 2 * MIB : (node + 1) * 2 * MIB])
         writer = Writer(self.cluster)
         writer.start()
         try:

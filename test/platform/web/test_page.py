@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Tests the `mcomp web` page in a browser."""
+
 import contextlib
 import http.client
 import http.server
@@ -29,14 +30,20 @@ MARKUP = "<img src=x onerror=window.stolen=1>"
 @contextlib.contextmanager
 def proxy(port: int) -> Iterator[str]:
     """Proxy a port under the path /grid/ and yield that address. Like nginx, the proxy replaces the Host header."""
+
     class Handler(http.server.BaseHTTPRequestHandler):
         def forward(self) -> None:
             if not self.path.startswith("/grid/"):
                 self.send_error(404)
                 return
             # browsers send no Sec-Fetch-Site to a plain HTTP site
-            headers = {name: value for name, value in self.headers.items() if name.lower() not in ("host", "sec-fetch-site")}
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as upstream, contextlib.suppress(OSError):
+            headers = {
+                name: value for name, value in self.headers.items() if name.lower() not in ("host", "sec-fetch-site")
+            }
+            with (
+                contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as upstream,
+                contextlib.suppress(OSError),
+            ):
                 upstream.request(self.command, self.path.removeprefix("/grid"), headers=headers)
                 response = upstream.getresponse()
                 self.send_response(response.status)
@@ -44,10 +51,12 @@ def proxy(port: int) -> Iterator[str]:
                     self.send_header(*header)
                 self.end_headers()
                 self.wfile.write(response.read())
+
         do_GET = do_POST = forward  # noqa: N815
 
         def log_message(self, *_: object) -> None:
             pass
+
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         try:
@@ -100,13 +109,18 @@ class Page(unittest.TestCase):
     def test_keys_and_values_are_text(self):
         self.grid.mcomp("dict", "put", "--", "sessions", MARKUP, MARKUP + "\u202e")
         page = self.open()
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')",
+            "the region",
+        )
         self.search(page, "dict/sessions")
         page.wait(f"{BODY}.includes('onerror')", "the entry")
         self.assertIn("\\u202e", page.run(BODY))
         self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
         self.assertIsNone(page.run("window.stolen ?? null"))
-        page.run(f"const search = document.querySelector('.search'); search.value = {MARKUP!r}; search.dispatchEvent(new Event('input'))")
+        page.run(
+            f"const search = document.querySelector('.search'); search.value = {MARKUP!r}; search.dispatchEvent(new Event('input'))"
+        )
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
 
@@ -114,11 +128,19 @@ class Page(unittest.TestCase):
         for key in ("a b", "a  b"):
             self.grid.mcomp("dict", "put", "sessions", key, "1")
         page = self.open()
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')",
+            "the region",
+        )
         self.search(page, "dict/sessions")
         page.wait("document.querySelectorAll('#body tbody tr').length === 2", "the entries")
-        self.assertCountEqual(page.run("[...document.querySelectorAll('#body td:first-child')].map((cell) => cell.innerText)"), ["a b", "a  b"])
-        page.run("const search = document.querySelector('.search'); search.value = 'a  '; search.dispatchEvent(new Event('input'))")
+        self.assertCountEqual(
+            page.run("[...document.querySelectorAll('#body td:first-child')].map((cell) => cell.innerText)"),
+            ["a b", "a  b"],
+        )
+        page.run(
+            "const search = document.querySelector('.search'); search.value = 'a  '; search.dispatchEvent(new Event('input'))"
+        )
         page.wait(f"{BODY}.includes('1 shown') && {BODY}.includes('a  b')", "the key with this prefix")
         self.press(page, "Exact key")
         page.wait(f"{BODY}.includes('no such key')", "the search for the whole key")
@@ -131,7 +153,9 @@ class Page(unittest.TestCase):
             for i in range(150):
                 mails.put(f"mail {i}")
         page = self.open("--write", is_proxied=True)
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region"
+        )
         self.search(page, "jobs/mails")
         page.wait(f"{BODY}.includes('1 failed')", "the failed job")
         page.run("document.querySelector('#body td a').click()")
@@ -148,7 +172,9 @@ class Page(unittest.TestCase):
             self.grid.mcomp("jobs", "put", "mails", value, "--attempts", 1)
         self.grid.mcomp("jobs", "work", "mails", "--count", 3, "--", "sh", "-c", "cat >&2; exit 1")
         page = self.open("--write")
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region"
+        )
         self.search(page, "jobs/mails")
         page.wait(f"{BODY}.includes({'exit status 1: ' + MARKUP!r})", "the error")
         self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
@@ -172,11 +198,15 @@ class Page(unittest.TestCase):
     def test_a_log_that_grows(self):
         self.grid.mcomp("log", "append", "orders", "apples for ana")
         page = self.open()
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'log/orders')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'log/orders')", "the region"
+        )
         self.search(page, "log/orders")
         page.wait(f"{BODY}.includes('apples for ana')", "the entry")
         self.grid.mcomp("log", "append", "orders", "pears for bo")
-        page.wait("document.querySelector('#body tbody tr').textContent.includes('pears for bo')", "the newer one above it")
+        page.wait(
+            "document.querySelector('#body tbody tr').textContent.includes('pears for bo')", "the newer one above it"
+        )
         self.assertEqual(page.errors, [])
 
     def test_the_past(self):
@@ -262,16 +292,27 @@ class Page(unittest.TestCase):
         self.assertEqual([row.count("▲") for row in rows], [1, 0, 0])
         self.press(page, "dict/sessions")
         page.wait(f"{BODY}.includes('1 changed, 0 new, 0 gone')", "the keys")
-        self.assertEqual(page.run("[...document.querySelectorAll('#body tbody td')].map((cell) => cell.textContent)"), ["ana", "before", MARKUP])
+        self.assertEqual(
+            page.run("[...document.querySelectorAll('#body tbody td')].map((cell) => cell.textContent)"),
+            ["ana", "before", MARKUP],
+        )
         self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
         page.run("document.querySelector('#body td a').click()")
-        page.wait("document.querySelector('dialog pre').textContent === 'before'", "the whole value of the earlier moment")
+        page.wait(
+            "document.querySelector('dialog pre').textContent === 'before'", "the whole value of the earlier moment"
+        )
         page.run("document.querySelector('dialog button').click(), document.getElementById('live').click()")
-        page.wait("document.querySelector('#body table[aria-label=Entries]').textContent.includes('onerror')", "the dictionary of now")
+        page.wait(
+            "document.querySelector('#body table[aria-label=Entries]').textContent.includes('onerror')",
+            "the dictionary of now",
+        )
         page.run("document.getElementById('compare').click()")
         self.press(page, "busy")
         page.wait(f"{BODY}.includes('1 place')", "the bytes")
-        self.assertEqual(page.run("[...document.querySelectorAll('#body tbody td')].slice(1).map((cell) => cell.textContent)"), ['"two"', '"six"'])
+        self.assertEqual(
+            page.run("[...document.querySelectorAll('#body tbody td')].slice(1).map((cell) => cell.textContent)"),
+            ['"two"', '"six"'],
+        )
         page.run("document.querySelector('#body td button').click()")
         page.wait("document.querySelectorAll('.hex .was').length === 3", "the old bytes above the new ones")
         self.assertEqual(page.run("document.querySelector('.hex').textContent.match(/two|six/g)"), ["two", "six"])
@@ -279,19 +320,28 @@ class Page(unittest.TestCase):
         page.press("ArrowLeft")  # the first snapshot
         page.wait("document.querySelector('.hex')?.textContent.includes('one')", "the bytes of the earlier moment")
         page.run("document.getElementById('compare').click()")
-        page.wait("document.getElementById('before').hidden && !document.querySelector('.hex .was')", "the end of the comparison")
+        page.wait(
+            "document.getElementById('before').hidden && !document.querySelector('.hex .was')",
+            "the end of the comparison",
+        )
         self.assertEqual(page.errors, [])
 
     def test_a_snapshot_is_taken_downloaded_and_restored_through_a_proxy(self):
         self.grid.mcomp("write", "0x1000", "--text", "before")
-        page, folder = self.open("--write", is_proxied=True), self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
+        page, folder = (
+            self.open("--write", is_proxied=True),
+            self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-")),
+        )
         page.wait("!document.getElementById('take').disabled")
         page.run("document.getElementById('take').click()")
         self.wait_for_snapshots(page, 1)
         page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=folder)
         self.press(page, "Download")
         wait_until(lambda: [name for name in os.listdir(folder) if name.endswith(".mcsnap")], what="the file")
-        self.assertEqual(self.grid.mcomp("snapshot", "read", os.path.join(folder, os.listdir(folder)[0]), "0x1000", "6").stdout, b"before")
+        self.assertEqual(
+            self.grid.mcomp("snapshot", "read", os.path.join(folder, os.listdir(folder)[0]), "0x1000", "6").stdout,
+            b"before",
+        )
 
         self.grid.mcomp("write", "0x1000", "--text", "behind")
         self.press(page, "Restore")
@@ -315,9 +365,14 @@ class Page(unittest.TestCase):
         self.wait_for_snapshots(page, 1)
         page.run("document.getElementById('line').focus()")
         page.press("ArrowLeft")
-        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        page.wait(
+            "[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')",
+            "the region",
+        )
         self.search(page, "dict/sessions")
-        page.wait("[...document.querySelectorAll('#body .do')].at(-1)?.textContent.startsWith('Bring it back')", "the button")
+        page.wait(
+            "[...document.querySelectorAll('#body .do')].at(-1)?.textContent.startsWith('Bring it back')", "the button"
+        )
         page.run("[...document.querySelectorAll('#body .do')].at(-1).click()")
         page.run("document.querySelector('dialog input').click()")  # there is no earlier snapshot
         page.run("document.querySelector('dialog .danger').click()")
@@ -330,22 +385,35 @@ class Page(unittest.TestCase):
         take(self.grid)
         page = self.open()
         self.wait_for_snapshots(page, 1)
-        page.wait("[...document.querySelectorAll('#body button')].some((one) => one.textContent === 'Restore' && one.disabled)", "the list of snapshots")
-        self.assertTrue(page.run("document.getElementById('take').disabled && document.getElementById('restore').disabled"))
+        page.wait(
+            "[...document.querySelectorAll('#body button')].some((one) => one.textContent === 'Restore' && one.disabled)",
+            "the list of snapshots",
+        )
+        self.assertTrue(
+            page.run("document.getElementById('take').disabled && document.getElementById('restore').disabled")
+        )
         self.assertIn("mcomp web --write", page.run("document.getElementById('take').title"))
 
     def test_locks_with_holders_and_waiters(self):
-        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid, mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as other:
+        with (
+            mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid,
+            mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as other,
+        ):
             with grid.lock("billing", name=MARKUP):
                 taker = threading.Thread(target=lambda: other.lock("billing").__exit__(None, None, None))
                 taker.start()
                 page = self.open()
                 self.tab(page, "Data")
-                page.wait("document.querySelector('table[aria-label=Locks] tbody td:last-child')?.textContent === '1'", "the client that waits")
+                page.wait(
+                    "document.querySelector('table[aria-label=Locks] tbody td:last-child')?.textContent === '1'",
+                    "the client that waits",
+                )
                 self.assertIn(MARKUP, page.run("document.querySelector('table[aria-label=Locks] tbody').textContent"))
                 self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
             taker.join()
-            page.wait("document.querySelector('table[aria-label=Locks] tbody').textContent.includes('free')", "the free lock")
+            page.wait(
+                "document.querySelector('table[aria-label=Locks] tbody').textContent.includes('free')", "the free lock"
+            )
         self.assertEqual(page.errors, [])
 
     def test_a_node_that_dies_while_it_is_watched(self):
@@ -356,12 +424,18 @@ class Page(unittest.TestCase):
         self.assertEqual(page.run(TEXT.format("health")), "▲ 1 node down")
         self.grid.kill(0)
         page.wait(f"{BODY}.includes('0 of 2 up')", "the loss of all")
-        self.assertEqual([page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ all nodes down", "▲ Grid down"])
-        page.wait("document.querySelector('.check.bad').textContent.includes('servers: ')", "a finding with its subject")
+        self.assertEqual(
+            [page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ all nodes down", "▲ Grid down"]
+        )
+        page.wait(
+            "document.querySelector('.check.bad').textContent.includes('servers: ')", "a finding with its subject"
+        )
         self.grid.restart(0)
         self.grid.restart(1)
         page.wait(f"{BODY}.includes('2 of 2 up') && {TEXT.format('live')} === '● Live'", "the nodes again")
-        page.wait("document.querySelector('table[aria-label=Events]').textContent.includes('2 of 2 nodes down')", "the event")
+        page.wait(
+            "document.querySelector('table[aria-label=Events]').textContent.includes('2 of 2 nodes down')", "the event"
+        )
 
     def test_a_page_outlasts_its_server(self) -> None:
         page, port = self.enterContext(browser.Browser()), self.enterContext(contextlib.closing(Port()))
@@ -401,7 +475,9 @@ class Page(unittest.TestCase):
             self.grid.mcomp("dict", "put", name, "apples", "3")
         page = self.open(environment=self.grid.credentials("shop"))
         self.tab(page, "Data")
-        page.wait(f"{BODY}.includes('of 8 MiB and 1 of 100 names') && {BODY}.includes('dictionary, read-only')", "the quota")
+        page.wait(
+            f"{BODY}.includes('of 8 MiB and 1 of 100 names') && {BODY}.includes('dictionary, read-only')", "the quota"
+        )
         self.assertNotIn("payroll", page.run(BODY))
         self.search(page, "payroll")
         page.wait(f"{TEXT.format('hover')}.includes('that you may see')", "the reason")
@@ -416,7 +492,11 @@ class Page(unittest.TestCase):
         self.search(page, "@-2d")
         for width in (390, 770, 1000):
             page.call("Emulation.setDeviceMetricsOverride", width=width, height=844, deviceScaleFactor=1, mobile=False)
-            self.assertTrue(page.run("['#clock', '.time'].map((name) => document.querySelector(name)).every((box) => box.scrollWidth <= box.clientWidth)"))
+            self.assertTrue(
+                page.run(
+                    "['#clock', '.time'].map((name) => document.querySelector(name)).every((box) => box.scrollWidth <= box.clientWidth)"
+                )
+            )
 
     def test_a_search_that_fails_says_so_on_a_phone(self):
         page = self.open(width=390, height=844)

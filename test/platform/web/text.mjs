@@ -25,7 +25,11 @@ test("numbers with units", () => {
 
 test("traffic is summed over the connections of a program", () => {
     const connection = (program, written_bytes, read_bytes = 0) => ({program, rate: {written_bytes, read_bytes}});
-    const connections = [connection("ticker", 60), connection("reader", 0, 900), ...Array(8).fill(connection("importer", 20))];
+    const connections = [
+        connection("ticker", 60),
+        connection("reader", 0, 900),
+        ...Array(8).fill(connection("importer", 20)),
+    ];
     const order = (by) => sumTraffic(connections, (one) => one.program, by).map((sum) => `${sum.name} ${sum[by]}`);
     assert.deepEqual(order("written"), ["importer 160", "ticker 60", "reader 0"]);
     assert.equal(order("read")[0], "reader 900");

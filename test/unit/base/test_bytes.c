@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that long copies are correct for any alignment: all small offsets within a page, and lengths around the chunk boundaries. */
+/* Tests that long copies are correct for any alignment: all small offsets within a page, and lengths around the chunk
+ * boundaries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,6 +48,7 @@ static void short_copies_write_exactly_their_length(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(long_copies_are_complete), cmocka_unit_test(short_copies_write_exactly_their_length)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(long_copies_are_complete),
+                                       cmocka_unit_test(short_copies_write_exactly_their_length)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

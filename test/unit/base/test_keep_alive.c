@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the socket options: one lost probe must not close an idle connection, and unacknowledged data is retransmitted soon. */
+/* Checks the socket options: one lost probe must not close an idle connection, and unacknowledged data is retransmitted
+ * soon. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -35,7 +36,8 @@ static void retransmission_timeout_is_capped(void **state)
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), before = option(fd, TCP_RTO_MAX_MS);
     (void)state;
     assert_true(enable_tcp_keepalive(fd, 60));
-    assert_int_equal(option(fd, TCP_RTO_MAX_MS), before < 0 ? -1 : RESEND_MS); /* kernels before 6.15 lack this option */
+    /* kernels before 6.15 lack this option */
+    assert_int_equal(option(fd, TCP_RTO_MAX_MS), before < 0 ? -1 : RESEND_MS);
     close(fd);
 }
 

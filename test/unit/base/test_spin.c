@@ -12,7 +12,8 @@
 
 #define BEGIN_NS UINT64_C(5000000000)
 
-/** Replaces the C library's function. Time is simulated here, and on a busy machine each real yield would cost a time slice. */
+/** Replaces the C library's function. Time is simulated here, and on a busy machine each real yield would cost a time
+ *  slice. */
 int sched_yield(void)
 {
     return 0;

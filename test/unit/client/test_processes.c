@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests failover on nodes with two processes. The client must find the primary, and switch when it hands over, exits or stops responding.
+/* Tests failover on nodes with two processes. The client must find the primary, and switch when it hands over, exits or
+ * stops responding.
  * Each node has a second fake server with different data, which shows which process replied. */
 #include "fixture.h"
 
@@ -31,15 +32,18 @@ static struct fake_server *second(uint32_t node)
 }
 
 static unsigned lookup_count;
-static bool dns_down; /* simulates a DNS outage */
+static bool dns_down;       /* simulates a DNS outage */
 static uint32_t unknown_ms; /* delay before the lookup of the second process fails; 0 if both names resolve */
 
-enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err)
+enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err);
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err);
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err)
 {
     bool unknown = ++lookup_count % 2 == 0 && unknown_ms > 0; /* the home process is looked up first */
     if (unknown)
@@ -70,7 +74,8 @@ static void open_grid(const struct mcomp_options *options)
     assert_non_null(file);
     fprintf(file, "grid = \"fake\"\nsegment_size = %llu\nnodes = %u\ncopies = 2\n", (unsigned long long)K, NODES);
     for (uint32_t i = 0; i < NODES; i++)
-        fprintf(file, "node %u { address = \"%s\"  second_address = \"%s\" }\n", i, mcomp_node_address(fixture.grid, i), mcomp_node_address(second_ones, i));
+        fprintf(file, "node %u { address = \"%s\"  second_address = \"%s\" }\n", i, mcomp_node_address(fixture.grid, i),
+                mcomp_node_address(second_ones, i));
     assert_int_equal(fclose(file), 0);
     mcomp_close(second_ones);
     mcomp_close(grid);
@@ -171,7 +176,7 @@ static void fails_without_a_primary(void **state)
     (void)state;
     set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
     GROWING_TIME_OUT(ms, strstr(fixture.error.text, "told to refuse"))
-        assert_int_equal(mcomp_read(grid, AT, there, sizeof there, ms, &fixture.error), MCOMP_UNAVAILABLE);
+    assert_int_equal(mcomp_read(grid, AT, there, sizeof there, ms, &fixture.error), MCOMP_UNAVAILABLE);
     assert_int_equal(fixture.error.node, 0);
 }
 
@@ -376,7 +381,9 @@ static void one_address_leads_to_both(void **state)
     struct mcomp *second_ones, *made;
     (void)state;
     ASSERT_OK(mcomp_open(&second_ones, others.config_path, &fixture_options, &fixture.error));
-    struct fake_hello serves = {.nodes = 1, .address = mcomp_node_address(fixture.grid, 0), .second_address = mcomp_node_address(second_ones, 0)};
+    struct fake_hello serves = {.nodes = 1,
+                                .address = mcomp_node_address(fixture.grid, 0),
+                                .second_address = mcomp_node_address(second_ones, 0)};
     struct fake_hello follows = serves;
     follows.status = MCOMP_UNAVAILABLE;
     set_hello_reply(home(0), follows);
@@ -412,7 +419,8 @@ static void each_process_can_be_queried(void **state)
         assert_int_equal(fake_server_requests(attempts), 2);
         mcomp_close(processes);
     }
-    assert_int_equal(mcomp_open_processes(&processes, fixture.fake.config_path, 1, &fixture_options, &fixture.error), MCOMP_NOT_FOUND);
+    assert_int_equal(mcomp_open_processes(&processes, fixture.fake.config_path, 1, &fixture_options, &fixture.error),
+                     MCOMP_NOT_FOUND);
 }
 
 /** The addresses of two nodes are swapped. */
@@ -425,7 +433,8 @@ static void detects_wrong_node(void **state)
     snprintf(path, sizeof path, "%s/mixed.cfg", fixture.fake.directory);
     FILE *file = fopen(path, "w");
     assert_non_null(file);
-    fprintf(file, "grid = \"fake\"\nsegment_size = %llu\nnodes = 1\nnode 0 { address = \"%s\" }\n", (unsigned long long)K, mcomp_node_address(grid, 2));
+    fprintf(file, "grid = \"fake\"\nsegment_size = %llu\nnodes = 1\nnode 0 { address = \"%s\" }\n",
+            (unsigned long long)K, mcomp_node_address(grid, 2));
     assert_int_equal(fclose(file), 0);
     ASSERT_OK(mcomp_open_processes(&processes, path, 0, &fixture_options, &fixture.error));
     unlink(path);

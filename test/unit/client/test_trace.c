@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests the engine's state transitions against the diagram in engine.h, by comparing the queue's trace of short scenarios line by line. */
+/* Tests the engine's state transitions against the diagram in engine.h, by comparing the queue's trace of short
+ * scenarios line by line. */
 #include "fixture.h"
 
 #include <poll.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests with seeded random files: layout does not affect meaning, and corrupt input is handled safely. See test/fuzz for longer runs. */
+/* Tests with seeded random files: layout does not affect meaning, and corrupt input is handled safely. See test/fuzz
+ * for longer runs. */
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -47,7 +48,9 @@ static void add_words(struct text *text, const char *words)
 /** Appends random whitespace and comments; at least one separator if `needed`. */
 static void add_blank(struct text *text, bool needed)
 {
-    static const char *const blanks[] = {" ", "\t", "\n", "\r\n", "\xc2\xa0", "# \xe9 \" '\n", " // { \xe2\x80\xa8 }\n", "/* } = \n\xff */", "/**/", "  \r "};
+    static const char *const blanks[] = {
+        " ",    "\t",   "\n", "\r\n", "\xc2\xa0", "# \xe9 \" '\n", " // { \xe2\x80\xa8 }\n", "/* } = \n\xff */",
+        "/**/", "  \r "};
     for (size_t i = random_below(3) + needed; i > 0; i--)
         add_words(text, blanks[random_below(sizeof blanks / sizeof *blanks)]);
 }
@@ -83,7 +86,8 @@ static void add_settings(struct text *text, const struct setting_spellings *sett
     }
 }
 
-static void add_section(struct text *text, const char *name, const char *title, const struct setting_spellings *settings, size_t count)
+static void add_section(struct text *text, const char *name, const char *title,
+                        const struct setting_spellings *settings, size_t count)
 {
     add_words(text, name);
     add_blank(text, true);
@@ -100,14 +104,15 @@ static void add_section(struct text *text, const char *name, const char *title, 
 static void generate_file(struct text *text)
 {
     static const struct setting_spellings top[] = {{"grid", {"g", "g", "g"}},
-                                      {"segment_size", {"64KiB", "65536", "0.0625 mib"}},
-                                      {"nodes", {"2", "0x2", "002"}},
-                                      {"state", {"/s", "/s", "/s"}}};
+                                                   {"segment_size", {"64KiB", "65536", "0.0625 mib"}},
+                                                   {"nodes", {"2", "0x2", "002"}},
+                                                   {"state", {"/s", "/s", "/s"}}};
     static const struct setting_spellings node0[] = {{"address", {"a.example:1", "A.Example.:1", "a.example:001"}},
-                                        {"snapshot_address", {"[::1]:2", "[0:0::1]:2", "[::1]:2"}}};
+                                                     {"snapshot_address", {"[::1]:2", "[0:0::1]:2", "[::1]:2"}}};
     static const struct setting_spellings node1[] = {{"address", {"10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"}}};
     static const struct setting_spellings server[] = {{"workers", {"3", "0x3", "3"}},
-                                         {"idle_timeout", {"90s", "1.5min", "90 S"}}, {"max_message", {"8KiB", "8192", "8k"}}};
+                                                      {"idle_timeout", {"90s", "1.5min", "90 S"}},
+                                                      {"max_message", {"8KiB", "8192", "8k"}}};
     static const struct setting_spellings oplog[] = {{"reads", {"yes", "true", "ON"}}, {"file", {"a", "a", "a"}}};
     *text = (struct text){0};
     add_words(text, random_below(4) ? "" : "\xef\xbb\xbf");
@@ -152,8 +157,8 @@ static void layout_does_not_affect_meaning(void **unused)
 /** Inserts, changes or deletes a random byte or token. */
 static void mutate_text(struct text *text)
 {
-    static const char *const words[] = {"{", "}", "=", "\"", "'", "\\", "/*", "*/", "#", "\n", "\r", "\xff", "\xc2", "$", "${A}",
-                                         "~", ",", "0", "-1", "node", "grid = x "};
+    static const char *const words[] = {"{",    "}",    "=", "\"",   "'", "\\", "/*", "*/", "#",    "\n",       "\r",
+                                        "\xff", "\xc2", "$", "${A}", "~", ",",  "0",  "-1", "node", "grid = x "};
     size_t at = random_below(text->count), cut = random_below(3) ? 0 : random_below(20);
     if (cut > text->count - at)
         cut = text->count - at;
@@ -217,14 +222,16 @@ static void files_can_be_rewritten_for_version_0_1(void **unused)
 static void new_keys_are_marked_as_new(void **unused)
 {
     (void)unused;
-    static const char first[] = " grid segment_size nodes node.address node.snapshot_address server.io_threads server.workers server.max_connections "
-                                "server.max_message server.inline_max server.idle_timeout server.stall_timeout server.max_buffers server.metrics_port "
-                                "snapshot.interval snapshot.directory snapshot.keep snapshot.preserve_limit snapshot.rate_limit snapshot.compression "
-                                "snapshot.takeover oplog.file oplog.reads ";
+    static const char first[] =
+        " grid segment_size nodes node.address node.snapshot_address server.io_threads server.workers server.max_connections "
+        "server.max_message server.inline_max server.idle_timeout server.stall_timeout server.max_buffers server.metrics_port "
+        "snapshot.interval snapshot.directory snapshot.keep snapshot.preserve_limit snapshot.rate_limit snapshot.compression "
+        "snapshot.takeover oplog.file oplog.reads ";
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const struct schema_key *key = &schema_keys[i];
         char name[64];
-        snprintf(name, sizeof name, " %s%s%s ", schema_section_name(key->section), key->section == SECTION_ROOT ? "" : ".", key->name);
+        snprintf(name, sizeof name, " %s%s%s ", schema_section_name(key->section),
+                 key->section == SECTION_ROOT ? "" : ".", key->name);
         if ((strstr(first, name) != NULL) != (key->since == 0) || key->since > CONFIG_MINOR)
             fail_msg("%s has since = %u", name, key->since);
     }

@@ -37,13 +37,33 @@ static void patterns_match_names_without_their_prefix(void **state)
         const char *patterns, *name;
         bool matches;
     } table[] = {
-        {"cart", "cart", true}, {"cart", "dict/cart", true}, {"cart", "dict-12/cart", true}, {"cart", "jobs/cart", true}, {"cart", "log/cart", true},
-        {"cart", "carts", false}, {"cart", "car", false}, {"cart", "dict/dict/cart", false}, {"cart", "Cart", false}, {"d*", "dict/payroll", false},
-        {" a ,\tb* ", "b", true}, {"a,b*", "dict/bc", true}, {"a,b*", "ab", false}, {"42", "dict/42", true},
-        {"shop:*", "dict/shop:cart", true}, {"shop:*", "dict/shop.-cart", true}, {"shop.-*", "shop:cart", true}, {"shop:*", "shop.cart", false},
-        {"shop.*", "shop:cart", false}, {"shop.*", "shop.-cart", false}, {"shop:*", "shop", false},
-        {"*", "dict/x", true}, {"*", "migration/0", false}, {"m*", "mcomp/placeholder", false},
-        {"*", "dict-1/restoring-00c0ffee00c0ffee", false}, {"r*", "replaced-00c0ffee00c0ffee", false}, {"r*", "dict/restoring-00c0ffee", true},
+        {"cart", "cart", true},
+        {"cart", "dict/cart", true},
+        {"cart", "dict-12/cart", true},
+        {"cart", "jobs/cart", true},
+        {"cart", "log/cart", true},
+        {"cart", "carts", false},
+        {"cart", "car", false},
+        {"cart", "dict/dict/cart", false},
+        {"cart", "Cart", false},
+        {"d*", "dict/payroll", false},
+        {" a ,\tb* ", "b", true},
+        {"a,b*", "dict/bc", true},
+        {"a,b*", "ab", false},
+        {"42", "dict/42", true},
+        {"shop:*", "dict/shop:cart", true},
+        {"shop:*", "dict/shop.-cart", true},
+        {"shop.-*", "shop:cart", true},
+        {"shop:*", "shop.cart", false},
+        {"shop.*", "shop:cart", false},
+        {"shop.*", "shop.-cart", false},
+        {"shop:*", "shop", false},
+        {"*", "dict/x", true},
+        {"*", "migration/0", false},
+        {"m*", "mcomp/placeholder", false},
+        {"*", "dict-1/restoring-00c0ffee00c0ffee", false},
+        {"r*", "replaced-00c0ffee00c0ffee", false},
+        {"r*", "dict/restoring-00c0ffee", true},
     };
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         char text[256];
@@ -58,7 +78,8 @@ static void patterns_match_names_without_their_prefix(void **state)
 static void limits_have_defaults_and_whole_pages(void **state)
 {
     (void)state;
-    struct parsed parsed = parse_good("user a { names = a quota = 10000 }\nuser b { max_names = 7 quota = all names = b }");
+    struct parsed parsed =
+        parse_good("user a { names = a quota = 10000 }\nuser b { max_names = 7 quota = all names = b }");
     assert_true(config_has_patterns(&parsed.config));
     assert_int_equal(parsed.config.user[0].quota, 8192);
     assert_int_equal(parsed.config.user[0].max_names, 100);
@@ -80,11 +101,14 @@ static void each_mistake_gets_one_error_with_a_remedy(void **state)
         {"read_names = \"a**\"", "has a * before its end"},
         {"read_names = \"a* b*\"", "contains a space: separate patterns with commas"},
         {"read_names = \"a b\"", "contains a space"},
-        {"read_names = \"a,\xc2\xa0" "b\"", "invisible character U+00A0: remove it"},
+        {"read_names = \"a,\xc2\xa0"
+         "b\"",
+         "invisible character U+00A0: remove it"},
         {"read_names = \"a*\xc2\xa0\"", "invisible character U+00A0"},
         {"read_names = \"a?\"", "\"a?\" is not a valid pattern: use letters"},
         {"read_names = \"\xc3\xa4*\"", "is not a valid pattern"},
-        {"read_names = \"dict/shop*\"", "starts with the prefix of a structure, but a pattern applies to dictionaries, queues and logs alike: write \"shop*\""},
+        {"read_names = \"dict/shop*\"",
+         "starts with the prefix of a structure, but a pattern applies to dictionaries, queues and logs alike: write \"shop*\""},
         {"read_names = \"jobs/*\"", "starts with the prefix of a structure"},
         {"read_names = \"mcomp/placeholder\"", "which no user can have"},
         {"read_names = \"a,,b\"", "a pattern is empty"},
@@ -103,7 +127,8 @@ static void each_mistake_gets_one_error_with_a_remedy(void **state)
         char text[256];
         snprintf(text, sizeof text, "user a { %s }\nuser b { names = b quota = all }", table[i].settings);
         struct parsed parsed = parse_users(text);
-        if (parsed.status != MCOMP_INVALID_ARGUMENT || !strstr(parsed.said, table[i].error) || strchr(parsed.said, '\n')[1])
+        if (parsed.status != MCOMP_INVALID_ARGUMENT || !strstr(parsed.said, table[i].error) ||
+            strchr(parsed.said, '\n')[1])
             fail_msg("%s\n%s", text, parsed.said);
         parsed_free(&parsed);
     }
@@ -116,7 +141,8 @@ static void likely_mistakes_get_a_warning(void **state)
         const char *users, *warning;
     } table[] = {
         {SHOP "user web { names = \"shop\" read_names = \"shop:*\" quota = 2MiB }", NULL},
-        {SHOP "user web { names = \"x, sh*\" quota = all }", "the names shop:* of user \"shop\" and sh* of user \"web\" overlap"},
+        {SHOP "user web { names = \"x, sh*\" quota = all }",
+         "the names shop:* of user \"shop\" and sh* of user \"web\" overlap"},
         {SHOP "user web { names = \"shop.-1\" quota = all }", "and shop:1 of user \"web\" overlap"},
         {SHOP "user web { names = cart quota = all }", "overlap"},
         {"user a { names = a quota = 252KiB }", "the quota of user \"a\" is too small for a dictionary"},
@@ -144,13 +170,19 @@ static uint32_t hash_of(const char *users)
 static void hash_covers_each_setting(void **state)
 {
     (void)state;
-    static const char *const table[] = {"user a { }", "user a { read_names = a }", "user a { read_names = \"a*\" }", "user a { names = a quota = all }",
-                                        "user a { names = b quota = all }", "user a { names = a quota = 1GiB }",
+    static const char *const table[] = {"user a { }",
+                                        "user a { read_names = a }",
+                                        "user a { read_names = \"a*\" }",
+                                        "user a { names = a quota = all }",
+                                        "user a { names = b quota = all }",
+                                        "user a { names = a quota = 1GiB }",
                                         "user a { names = a quota = all max_names = 9 }"};
     for (size_t i = 0; i < sizeof table / sizeof *table; i++)
         for (size_t j = 0; j < i; j++)
             assert_int_not_equal(hash_of(table[i]), hash_of(table[j]));
-    assert_int_equal(hash_of(SHOP), hash_of("user shop { quota = 2048MiB max_names = 100 read_names = \"prices\" names = \"shop.-*,cart\" }"));
+    assert_int_equal(
+        hash_of(SHOP),
+        hash_of("user shop { quota = 2048MiB max_names = 100 read_names = \"prices\" names = \"shop.-*,cart\" }"));
 }
 
 static void export_keeps_the_settings_for_versions_that_know_them(void **state)

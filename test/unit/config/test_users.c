@@ -63,13 +63,15 @@ static void ranges_are_in_order(void **state)
 static void users_are_found_by_name(void **state)
 {
     (void)state;
-    struct parsed parsed = parse_good(SECURE "user bo { write = all }\nuser ana { snapshots = yes serial = 00:0A:1b }\nuser \"c.d\" { }");
+    struct parsed parsed =
+        parse_good(SECURE "user bo { write = all }\nuser ana { snapshots = yes serial = 00:0A:1b }\nuser \"c.d\" { }");
     const struct config *config = &parsed.config;
     assert_int_equal(config->users, 3);
     assert_null(config_user_find(config, "a"));
     assert_null(config_user_find(config, "ana2"));
     assert_null(config_user_find(config, ""));
-    const struct config_user *ana = config_user_find(config, "ana"), *bo = config_user_find(config, "bo"), *other = config_user_find(config, "c.d");
+    const struct config_user *ana = config_user_find(config, "ana"), *bo = config_user_find(config, "bo"),
+                             *other = config_user_find(config, "c.d");
     assert_true(ana && bo && other);
     assert_true(ana->snapshots && !bo->snapshots && !other->snapshots);
     assert_string_equal(ana->serial, "a1b");
@@ -131,16 +133,25 @@ static uint32_t hash_of(const char *text, bool start)
 static void hash_covers_rights(void **state)
 {
     (void)state;
-    static const char *const other[] = {VALID, SECURE, VALID "security { ca = x }", SECURE "user a { }", SECURE "user a { read = all }",
-                                        SECURE "user a { write = all }", SECURE "user a { snapshots = on }", SECURE "user a { serial = 1 }",
-                                        SECURE "user b { }", SECURE "user a { read = 0..8 }", SECURE "user a { monitor = on }"};
+    static const char *const other[] = {VALID,
+                                        SECURE,
+                                        VALID "security { ca = x }",
+                                        SECURE "user a { }",
+                                        SECURE "user a { read = all }",
+                                        SECURE "user a { write = all }",
+                                        SECURE "user a { snapshots = on }",
+                                        SECURE "user a { serial = 1 }",
+                                        SECURE "user b { }",
+                                        SECURE "user a { read = 0..8 }",
+                                        SECURE "user a { monitor = on }"};
     for (size_t i = 0; i < sizeof other / sizeof *other; i++) {
         for (size_t j = 0; j < i; j++)
             assert_int_not_equal(hash_of(other[i], false), hash_of(other[j], false));
         assert_int_equal(hash_of(other[i], true), hash_of(VALID, true));
     }
-    assert_int_equal(hash_of(SECURE "user a { read = \"8..16,0..8\" }\nuser b { }", false),
-                     hash_of(VALID "security { ca = tls/ca.crt }\nuser b { write = none } user a { read = 0..0x10 }", false));
+    assert_int_equal(
+        hash_of(SECURE "user a { read = \"8..16,0..8\" }\nuser b { }", false),
+        hash_of(VALID "security { ca = tls/ca.crt }\nuser b { write = none } user a { read = 0..0x10 }", false));
     assert_int_not_equal(hash_of(VALID "server { workers = 3 }", true), hash_of(VALID, true));
 }
 
@@ -151,7 +162,8 @@ static void programs_without_tls_are_given_no_file(void **state)
     int fd = mkstemp(path);
     assert_true(fd >= 0);
     static const char secure[] = VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,all\" }";
-    const char *good = VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,8..16\" serial = 0a:1 }";
+    const char *good =
+        VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,8..16\" serial = 0a:1 }";
     assert_int_equal(pwrite(fd, secure, strlen(secure), 0), (ssize_t)strlen(secure));
     struct err err;
     FILE *out = fmemopen(text, sizeof text, "w");
@@ -172,7 +184,8 @@ static void programs_without_tls_are_given_no_file(void **state)
 static void print_lists_permissions(void **state)
 {
     (void)state;
-    struct parsed parsed = parse_good(SECURE "user backup { read = all snapshots = true }\nuser ana { write = \"0..64MiB\" serial = AB }");
+    struct parsed parsed =
+        parse_good(SECURE "user backup { read = all snapshots = true }\nuser ana { write = \"0..64MiB\" serial = AB }");
     char text[8192] = {0};
     FILE *out = fmemopen(text, sizeof text, "w");
     assert_non_null(out);
@@ -180,9 +193,10 @@ static void print_lists_permissions(void **state)
     fclose(out);
     assert_non_null(strstr(text, "\nsecurity.cert            /"));
     assert_null(strstr(text, "anyone who can connect"));
-    assert_non_null(strstr(text, "\n\nuser    rights\n"
-                                 "ana     read none; write 0..64MiB; snapshots no; monitor no; only the certificate ab\n"
-                                 "backup  read all; write none; snapshots yes; monitor no\n"));
+    assert_non_null(strstr(text,
+                           "\n\nuser    rights\n"
+                           "ana     read none; write 0..64MiB; snapshots no; monitor no; only the certificate ab\n"
+                           "backup  read all; write none; snapshots yes; monitor no\n"));
     parsed_free(&parsed);
 }
 

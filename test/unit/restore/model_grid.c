@@ -27,7 +27,8 @@ void model_store(struct model_grid *grid, uint64_t address, const void *data, ui
 }
 
 /** Copies whole pages, or zeroes them if `from` is NULL. */
-static void copy_pages(struct model_grid *to, uint64_t address, const struct model_grid *from, uint64_t from_address, uint64_t bytes)
+static void copy_pages(struct model_grid *to, uint64_t address, const struct model_grid *from, uint64_t from_address,
+                       uint64_t bytes)
 {
     for (uint64_t at = 0; at < bytes; at += PAGE) {
         if (from && is_touched(from, from_address + at)) {
@@ -68,8 +69,12 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
 
 static struct region_source source_of(const struct model_grid *grid)
 {
-    return (struct region_source){.grid_bytes = INITIAL_BYTES, .segment_bytes = MODEL_SEGMENT_BYTES, .atomic_bytes = UINT64_MAX, .read = read_bytes,
-                                  .find_used = find_used, .self = (void *)grid};
+    return (struct region_source){.grid_bytes = INITIAL_BYTES,
+                                  .segment_bytes = MODEL_SEGMENT_BYTES,
+                                  .atomic_bytes = UINT64_MAX,
+                                  .read = read_bytes,
+                                  .find_used = find_used,
+                                  .self = (void *)grid};
 }
 
 /* ---- the directory ---- */
@@ -102,14 +107,15 @@ static void store_entry(struct model_grid *grid, struct region_entry entry, bool
     model_store(grid, region_entry_address(INITIAL_BYTES, entry.slot), bytes, sizeof bytes);
     if (with_copy)
         model_store(grid, entry.info.address + REGION_ENTRY_COPY_AT, bytes, sizeof bytes);
-    grid->directory.header.used = entry.slot < grid->directory.header.used ? grid->directory.header.used : entry.slot + 1;
+    grid->directory.header.used =
+        entry.slot < grid->directory.header.used ? grid->directory.header.used : entry.slot + 1;
     store_header(grid);
 }
 
 static bool is_free(const struct model_grid *grid, uint64_t from, uint64_t to)
 {
-    return to <= region_node_area(&grid->directory, (uint32_t)(from / MODEL_SEGMENT_BYTES)).to && !region_find_overlap(&grid->directory, from, to, NULL) &&
-           first_nonzero(grid, from, to) == to;
+    return to <= region_node_area(&grid->directory, (uint32_t)(from / MODEL_SEGMENT_BYTES)).to &&
+           !region_find_overlap(&grid->directory, from, to, NULL) && first_nonzero(grid, from, to) == to;
 }
 
 /** Adds a region at the lowest free address of the node. */
@@ -128,12 +134,15 @@ static bool add_region(struct model_grid *grid, struct region_entry *entry, uint
 
 static struct region_entry part_entry(uint64_t bytes, uint64_t created_ns)
 {
-    return (struct region_entry){.state = REGION_IN_USE, .info = {.bytes = bytes, .alignment = REGION_PART_ALIGNMENT, .one_node = 1, .created_ns = created_ns}};
+    return (struct region_entry){
+        .state = REGION_IN_USE,
+        .info = {.bytes = bytes, .alignment = REGION_PART_ALIGNMENT, .one_node = 1, .created_ns = created_ns}};
 }
 
 void model_open(struct model_grid *grid)
 {
-    *grid = (struct model_grid){.bytes = calloc(1, MODEL_BYTES), .directory.header = {.slots = region_default_slots(MODEL_SEGMENT_BYTES), .next_id = 1}};
+    *grid = (struct model_grid){.bytes = calloc(1, MODEL_BYTES),
+                                .directory.header = {.slots = region_default_slots(MODEL_SEGMENT_BYTES), .next_id = 1}};
     MC_ASSERT(grid->bytes);
     store_header(grid);
 }
@@ -183,7 +192,8 @@ static void init_part(struct model_grid *grid, const struct region_entry *entry,
 {
     uint8_t header[DICT_HEADER_BYTES];
     const struct dict_options options = {.parts = parts, .range = entry->range};
-    bool fits = dict_init_header(header, entry->info.bytes, entry->info.address, hash_range_toggle_id(entry->range, seed), &options);
+    bool fits = dict_init_header(header, entry->info.bytes, entry->info.address,
+                                 hash_range_toggle_id(entry->range, seed), &options);
     MC_ASSERT(fits);
     model_store(grid, entry->info.address, header, sizeof header);
 }
@@ -194,7 +204,8 @@ bool model_create(struct model_grid *grid, const char *name, uint32_t node, uint
     model_drop(grid, name);
     for (uint32_t i = 0; i < parts; i++) {
         struct region_entry entry = part_entry(PART_BYTES, seed);
-        if (region_format_part_name(name, i, entry.info.name, &err) != MCOMP_OK || !add_region(grid, &entry, (node + i) % MODEL_INITIAL_NODES)) {
+        if (region_format_part_name(name, i, entry.info.name, &err) != MCOMP_OK ||
+            !add_region(grid, &entry, (node + i) % MODEL_INITIAL_NODES)) {
             model_drop(grid, name);
             return false;
         }
@@ -231,12 +242,14 @@ const struct region_entry *model_find_part(const struct model_grid *grid, const 
     struct region_parts parts;
     struct dict first;
     struct err err;
-    if (region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK || !model_parse(grid, parts.entry[0], &first))
+    if (region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK ||
+        !model_parse(grid, parts.entry[0], &first))
         return NULL;
     for (uint32_t i = 0; i < parts.count; i++) {
         const struct region_entry *entry = parts.entry[i];
         uint32_t number = region_parse_part_name(entry->info.name, NULL);
-        if (hash_range_contains(parts.is_ranged ? entry->range : hash_range_of_equal_part(number, first.parts), key_hash(key)))
+        if (hash_range_contains(parts.is_ranged ? entry->range : hash_range_of_equal_part(number, first.parts),
+                                key_hash(key)))
             return entry;
     }
     return NULL;
@@ -267,7 +280,8 @@ bool model_grow(struct model_grid *grid, const struct region_entry *part)
     struct region_entry entry = *part;
     struct dict dict;
     uint64_t end = entry.info.address + entry.info.bytes, values = value_address(grid, part, 0);
-    if (end % MODEL_SEGMENT_BYTES == 0 || !is_free(grid, end, end + DICT_BLOCK_BYTES) || !model_parse(grid, part, &dict))
+    if (end % MODEL_SEGMENT_BYTES == 0 || !is_free(grid, end, end + DICT_BLOCK_BYTES) ||
+        !model_parse(grid, part, &dict))
         return false;
     entry.info.bytes += DICT_BLOCK_BYTES;
     store_entry(grid, entry, false);
@@ -282,7 +296,8 @@ bool model_begin_migration(struct model_grid *grid, const struct region_entry *p
 {
     struct region_entry target = part_entry(part->info.bytes, 1), placeholder = region_placeholder_entry(0);
     model_drop(grid, MIGRATION_NAME);
-    if (node >= MODEL_INITIAL_NODES && !region_find_placeholder(&grid->directory) && !add_region(grid, &placeholder, MODEL_DIRECTORY_NODE))
+    if (node >= MODEL_INITIAL_NODES && !region_find_placeholder(&grid->directory) &&
+        !add_region(grid, &placeholder, MODEL_DIRECTORY_NODE))
         return false;
     snprintf(target.info.name, sizeof target.info.name, MIGRATION_NAME);
     target.is_protected = true;
@@ -306,7 +321,8 @@ static bool convert_to_ranges(struct model_grid *grid, const char *name)
     struct region_parts parts;
     struct dict first;
     struct err err;
-    if (region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK || !model_parse(grid, parts.entry[0], &first))
+    if (region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK ||
+        !model_parse(grid, parts.entry[0], &first))
         return false;
     if (parts.is_ranged || parts.count != first.parts)
         return parts.is_ranged;
@@ -319,11 +335,13 @@ static bool convert_to_ranges(struct model_grid *grid, const char *name)
     return true;
 }
 
-static void finish_split(struct model_grid *grid, const char *name, struct region_entry source, struct region_entry target)
+static void finish_split(struct model_grid *grid, const char *name, struct region_entry source,
+                         struct region_entry target)
 {
     struct err err;
     uint32_t middle = source.range.first + (source.range.last - source.range.first) / 2, number = 1;
-    while (region_format_part_name(name, number, target.info.name, &err) == MCOMP_OK && region_find(&grid->directory, target.info.name))
+    while (region_format_part_name(name, number, target.info.name, &err) == MCOMP_OK &&
+           region_find(&grid->directory, target.info.name))
         number++;
     set_range(grid, &target, (struct hash_range){middle + 1, source.range.last});
     set_range(grid, &source, (struct hash_range){source.range.first, middle});
@@ -334,7 +352,8 @@ static void finish_split(struct model_grid *grid, const char *name, struct regio
 static void finish_move(struct model_grid *grid, struct region_entry source, struct region_entry target)
 {
     uint64_t from = source.info.address;
-    bool is_placed = region_set_address(&grid->directory, &source, target.info.address) && region_set_address(&grid->directory, &target, from);
+    bool is_placed = region_set_address(&grid->directory, &source, target.info.address) &&
+                     region_set_address(&grid->directory, &target, from);
     MC_ASSERT(is_placed);
     target.is_protected = true;
     model_store(grid, from, "a tombstone", sizeof "a tombstone");
@@ -344,11 +363,14 @@ static void finish_move(struct model_grid *grid, struct region_entry source, str
 
 bool model_cut_over(struct model_grid *grid, const char *name, uint32_t key, bool split)
 {
-    const struct region_entry *part = model_find_part(grid, name, key), *target = region_find(&grid->directory, MIGRATION_NAME);
+    const struct region_entry *part = model_find_part(grid, name, key),
+                              *target = region_find(&grid->directory, MIGRATION_NAME);
     struct dict first;
-    if (!part || !target || part->info.bytes != target->info.bytes || memcmp(grid->bytes + target->info.address, "a token", sizeof "a token") != 0 ||
+    if (!part || !target || part->info.bytes != target->info.bytes ||
+        memcmp(grid->bytes + target->info.address, "a token", sizeof "a token") != 0 ||
         (split && hash_range_is_set(part->range) && part->range.last - part->range.first < key_hash(1)) ||
-        !model_parse(grid, region_find(&grid->directory, name), &first) || ((split || first.parts > 1) && !convert_to_ranges(grid, name)))
+        !model_parse(grid, region_find(&grid->directory, name), &first) ||
+        ((split || first.parts > 1) && !convert_to_ranges(grid, name)))
         return false;
     part = model_find_part(grid, name, key);
     target = region_find(&grid->directory, MIGRATION_NAME);
@@ -376,7 +398,8 @@ static enum mcomp_status read_live(void *self, uint64_t address, void *bytes, si
     return read_bytes(live->grid, address, bytes, length, err);
 }
 
-static enum mcomp_status read_words(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words, struct err *err)
+static enum mcomp_status read_words(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words,
+                                    struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
@@ -393,7 +416,8 @@ static bool apply_overlay(struct model_grid *grid, const struct overlay *overlay
     for (uint64_t at = 0, end; (at = overlay_next_range(overlay, at, &end)) != UINT64_MAX;) {
         for (; at < end; at += PAGE) {
             memcpy(page, is_touched(grid, at) ? grid->bytes + at : zeros, PAGE);
-            if (!input->lost[at / MODEL_SEGMENT_BYTES] || overlay_apply(overlay, &input->snapshot, at, PAGE, page, &err) != MCOMP_OK)
+            if (!input->lost[at / MODEL_SEGMENT_BYTES] ||
+                overlay_apply(overlay, &input->snapshot, at, PAGE, page, &err) != MCOMP_OK)
                 return false;
             if (is_touched(grid, at) || memcmp(page, zeros, PAGE) != 0)
                 model_store(grid, at, page, PAGE);
@@ -414,7 +438,8 @@ static void init_empty_parts(struct model_grid *grid)
         uint64_t seed = next_seed++;
         if (!region_part_number(&entry->info, name))
             memcpy(name, entry->info.name, sizeof name);
-        if (!region_is_structure_name(name) || grid->bytes[entry->info.address] || region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK)
+        if (!region_is_structure_name(name) || grid->bytes[entry->info.address] ||
+            region_list_parts(&grid->directory, name, &parts, &err) != MCOMP_OK)
             continue;
         for (uint32_t j = 0; j < parts.count; j++)
             seed = model_parse(grid, parts.entry[j], &dict) ? dict.seed : seed;
@@ -422,13 +447,19 @@ static void init_empty_parts(struct model_grid *grid)
     }
 }
 
-static bool recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost_mask, const struct placement_rights *rights,
-                    const struct name_tables *tables, char problem[ERR_TEXT_BYTES])
+static bool recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost_mask,
+                    const struct placement_rights *rights, const struct name_tables *tables,
+                    char problem[ERR_TEXT_BYTES])
 {
     bool lost[MODEL_NODES];
     struct live live = {grid, lost};
-    struct placement_input input = {.snapshot = source_of(snapshot), .live = source_of(grid), .read_words = read_words, .nodes = MODEL_NODES, .lost = lost,
-                                    .rights = rights, .tables = tables};
+    struct placement_input input = {.snapshot = source_of(snapshot),
+                                    .live = source_of(grid),
+                                    .read_words = read_words,
+                                    .nodes = MODEL_NODES,
+                                    .lost = lost,
+                                    .rights = rights,
+                                    .tables = tables};
     struct overlay overlay = {0};
     struct err err;
     input.live.read = read_live;
@@ -439,21 +470,22 @@ static bool recover(struct model_grid *grid, const struct model_grid *snapshot, 
             copy_pages(grid, node * MODEL_SEGMENT_BYTES, snapshot, node * MODEL_SEGMENT_BYTES, MODEL_SEGMENT_BYTES);
     }
     problem[0] = 0;
-    bool is_done = placement_adjust(&input, &overlay, problem, &err) == MCOMP_OK && apply_overlay(grid, &overlay, &input) && load_directory(grid);
+    bool is_done = placement_adjust(&input, &overlay, problem, &err) == MCOMP_OK &&
+                   apply_overlay(grid, &overlay, &input) && load_directory(grid);
     overlay_free(&overlay);
     if (is_done)
         init_empty_parts(grid);
     return is_done;
 }
 
-bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct placement_rights *rights,
-                   char problem[ERR_TEXT_BYTES])
+bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost,
+                   const struct placement_rights *rights, char problem[ERR_TEXT_BYTES])
 {
     return recover(grid, snapshot, lost, rights, NULL, problem);
 }
 
-bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct name_tables *tables,
-                               char problem[ERR_TEXT_BYTES])
+bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost,
+                               const struct name_tables *tables, char problem[ERR_TEXT_BYTES])
 {
     return recover(grid, snapshot, lost, NULL, tables, problem);
 }
@@ -467,7 +499,8 @@ void model_get_tables(const struct model_grid *grid, unsigned nodes, struct name
         tables->state[node] = TABLE_PRESENT;
         for (size_t i = 0; i < grid->directory.count; i++) {
             const struct region_entry *entry = &grid->directory.entries[i];
-            bool is_on_node = entry->info.address < (node + 1) * MODEL_SEGMENT_BYTES && entry->info.address + entry->info.bytes > node * MODEL_SEGMENT_BYTES;
+            bool is_on_node = entry->info.address < (node + 1) * MODEL_SEGMENT_BYTES &&
+                              entry->info.address + entry->info.bytes > node * MODEL_SEGMENT_BYTES;
             enum mcomp_status status = is_on_node ? name_tables_add(tables, entry, &err) : MCOMP_OK;
             MC_ASSERT(status == MCOMP_OK);
         }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A small grid in one array, with a real region directory and real headers. Each dictionary has MODEL_KEYS keys with evenly spread hashes. In place of
- *  entries, the last block in use has one word for each key. The functions do what clients and migrations do to these bytes. Those that return bool fail
- *  without a change if there is no space. */
+/** A small grid in one array, with a real region directory and real headers. Each dictionary has MODEL_KEYS keys with
+ *  evenly spread hashes. In place of entries, the last block in use has one word for each key. The functions do what
+ *  clients and migrations do to these bytes. Those that return bool fail without a change if there is no space. */
 #ifndef UNIT_RESTORE_MODEL_GRID_H
 #define UNIT_RESTORE_MODEL_GRID_H
 
@@ -16,9 +16,9 @@
 #define MODEL_KEYS 8u
 
 struct model_grid {
-    uint8_t *bytes;                    /* owned */
+    uint8_t *bytes;                                       /* owned */
     uint64_t pages[MODEL_BYTES / REGION_PAGE_BYTES / 64]; /* bitmap of the pages that may be nonzero */
-    struct region_directory directory; /* as stored in `bytes` */
+    struct region_directory directory;                    /* as stored in `bytes` */
 };
 
 void model_open(struct model_grid *grid);
@@ -48,15 +48,17 @@ bool model_grow(struct model_grid *grid, const struct region_entry *part);
 
 /** Creates the region migration/0 on `node`, as long as the part. */
 bool model_begin_migration(struct model_grid *grid, const struct region_entry *part, uint32_t node);
-/** Moves the part with this key, or with `split` the upper half of its keys, to migration/0. Returns false if the part cannot be split, or has grown. */
+/** Moves the part with this key, or with `split` the upper half of its keys, to migration/0. Returns false if the part
+ *  cannot be split, or has grown. */
 bool model_cut_over(struct model_grid *grid, const char *name, uint32_t key, bool split);
 
-/** Recovers the nodes in the bit mask `lost` from the snapshot, and initializes empty parts as a client would. Returns false if that fails. */
-bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct placement_rights *rights,
-                   char problem[ERR_TEXT_BYTES]);
+/** Recovers the nodes in the bit mask `lost` from the snapshot, and initializes empty parts as a client would. Returns
+ *  false if that fails. */
+bool model_recover(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost,
+                   const struct placement_rights *rights, char problem[ERR_TEXT_BYTES]);
 /** Like model_recover(), on a grid with rights by name. */
-bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost, const struct name_tables *tables,
-                               char problem[ERR_TEXT_BYTES]);
+bool model_recover_with_tables(struct model_grid *grid, const struct model_grid *snapshot, unsigned lost,
+                               const struct name_tables *tables, char problem[ERR_TEXT_BYTES]);
 /** Fills `tables`, which must be empty, with what the nodes in the bit mask know now. */
 void model_get_tables(const struct model_grid *grid, unsigned nodes, struct name_tables *tables);
 

@@ -83,7 +83,8 @@ static void write_markers(struct model_grid *grid)
     }
 }
 
-/** Returns true if a region that grants rights has another name's marker, or if a node in `lost` has a marker outside all regions. */
+/** Returns true if a region that grants rights has another name's marker, or if a node in `lost` has a marker outside
+ *  all regions. */
 static bool has_stray_marker(struct fixture *fixture, unsigned lost)
 {
     const struct model_grid *grid = &fixture->grid;
@@ -93,7 +94,8 @@ static bool has_stray_marker(struct fixture *fixture, unsigned lost)
         if (!grid->bytes[at] || is_directory)
             continue;
         if (owner ? marker_of(owner) && !owner->is_suspect && grid->bytes[at] != marker_of(owner)
-                  : (lost & NODE(at / MODEL_SEGMENT_BYTES)) && region_find_overlap(&fixture->snapshot.directory, at, at + 1, NULL))
+                  : (lost & NODE(at / MODEL_SEGMENT_BYTES)) &&
+                        region_find_overlap(&fixture->snapshot.directory, at, at + 1, NULL))
             return true;
         fixture->markers += owner != NULL;
         fixture->suspects += owner && owner->is_suspect;
@@ -120,14 +122,17 @@ static uint32_t draw(struct fixture *fixture, uint32_t limit)
 static void run_step(struct fixture *fixture)
 {
     struct model_grid *grid = &fixture->grid;
-    uint32_t index = draw(fixture, NAMES), key = draw(fixture, MODEL_KEYS), node = draw(fixture, MODEL_NODES), action = draw(fixture, 12);
+    uint32_t index = draw(fixture, NAMES), key = draw(fixture, MODEL_KEYS), node = draw(fixture, MODEL_NODES),
+             action = draw(fixture, 12);
     const char *name = names[index];
     bool is_dictionary = index < DICTIONARIES;
-    const struct region_entry *region = is_dictionary ? model_find_part(grid, name, key) : region_find(&grid->directory, name);
+    const struct region_entry *region =
+        is_dictionary ? model_find_part(grid, name, key) : region_find(&grid->directory, name);
     if (!region && is_dictionary)
         (void)model_create(grid, name, node, 1 + (draw(fixture, 4) == 0), ++fixture->counter);
     else if (!region)
-        (void)model_create_region(grid, name, node % MODEL_INITIAL_NODES, UNIT * (1 + draw(fixture, 4)), ++fixture->counter);
+        (void)model_create_region(grid, name, node % MODEL_INITIAL_NODES, UNIT * (1 + draw(fixture, 4)),
+                                  ++fixture->counter);
     else if (action < 4 || region->is_suspect)
         model_drop(grid, name);
     else if (action < 7)
@@ -143,10 +148,12 @@ static void run_step(struct fixture *fixture)
 static bool has_kept_listed_regions(const struct fixture *fixture)
 {
     for (size_t i = 0; i < fixture->tables.count; i++) {
-        const struct region_entry *listed = &fixture->tables.entries[i], *now = region_find(&fixture->grid.directory, listed->info.name);
+        const struct region_entry *listed = &fixture->tables.entries[i],
+                                  *now = region_find(&fixture->grid.directory, listed->info.name);
         if (!strchr(listed->info.name, '/') &&
-            !(now && now->slot == listed->slot && now->is_suspect == listed->is_suspect && now->info.id == listed->info.id &&
-              now->info.address == listed->info.address && now->info.bytes == listed->info.bytes))
+            !(now && now->slot == listed->slot && now->is_suspect == listed->is_suspect &&
+              now->info.id == listed->info.id && now->info.address == listed->info.address &&
+              now->info.bytes == listed->info.bytes))
             return false;
     }
     return true;
@@ -162,8 +169,10 @@ static uint32_t find_failing_seed(struct fixture *fixture)
         for (uint32_t i = 0; i < RECOVERIES; i++) {
             for (uint32_t step = 0; step < STEPS; step++)
                 run_step(fixture);
-            unsigned lost = 1 + draw(fixture, ALL_NODES - 1), with_table = draw(fixture, 2) ? ALL_NODES : draw(fixture, ALL_NODES);
-            if (!recover(fixture, lost, with_table) || has_stray_marker(fixture, lost) || (!placement_defect && !has_kept_listed_regions(fixture)))
+            unsigned lost = 1 + draw(fixture, ALL_NODES - 1),
+                     with_table = draw(fixture, 2) ? ALL_NODES : draw(fixture, ALL_NODES);
+            if (!recover(fixture, lost, with_table) || has_stray_marker(fixture, lost) ||
+                (!placement_defect && !has_kept_listed_regions(fixture)))
                 return seed;
         }
     }
@@ -209,7 +218,8 @@ static void take_snapshot(struct fixture *fixture)
 static void grown_region_keeps_only_its_own_bytes(void **state)
 {
     struct fixture *fixture = *state;
-    assert_true(model_create_region(&fixture->grid, "x", 0, UNIT, 1) && model_create_region(&fixture->grid, "y", 0, 2 * UNIT, 2));
+    assert_true(model_create_region(&fixture->grid, "x", 0, UNIT, 1) &&
+                model_create_region(&fixture->grid, "y", 0, 2 * UNIT, 2));
     take_snapshot(fixture);
     model_drop(&fixture->grid, "y");
     assert_true(model_extend(&fixture->grid, find(fixture, "x"), UNIT));
@@ -224,7 +234,9 @@ static void data_without_a_name_is_restored(void **state)
     struct fixture *fixture = *state;
     model_store(&fixture->grid, MARKER_AT, "r", 1);
     take_snapshot(fixture);
-    model_store_entry(&fixture->grid, (struct region_entry){.state = REGION_IN_USE, .info = {.id = 9, .name = "x", .bytes = UNIT, .in_place = 1}});
+    model_store_entry(
+        &fixture->grid,
+        (struct region_entry){.state = REGION_IN_USE, .info = {.id = 9, .name = "x", .bytes = UNIT, .in_place = 1}});
     assert_true(recover(fixture, NODE(0), ALL_NODES));
     assert_int_equal(read_marker(fixture, "x", 0), 'r');
 }
@@ -236,7 +248,9 @@ static void new_region_that_spans_a_survivor_gets_zeros_on_the_lost_node(void **
     take_snapshot(fixture);
     uint64_t address = find(fixture, "y")->info.address - UNIT;
     model_drop(&fixture->grid, "y");
-    model_store_entry(&fixture->grid, (struct region_entry){.state = REGION_IN_USE, .info = {.id = 9, .name = "x", .address = address, .bytes = 2 * UNIT}});
+    model_store_entry(&fixture->grid,
+                      (struct region_entry){.state = REGION_IN_USE,
+                                            .info = {.id = 9, .name = "x", .address = address, .bytes = 2 * UNIT}});
     write_markers(&fixture->grid);
     assert_true(recover(fixture, DIRECTORY, ALL_NODES));
     assert_null(region_find(&fixture->grid.directory, "y"));
@@ -249,7 +263,8 @@ static void forge(struct fixture *fixture, const char *host, const char *model, 
 {
     uint8_t copy[REGION_ENTRY_BYTES];
     struct region_entry entry = *find(fixture, model);
-    model_store(&fixture->grid, find(fixture, host)->info.address, fixture->grid.bytes + entry.info.address, DICT_HEADER_BYTES);
+    model_store(&fixture->grid, find(fixture, host)->info.address, fixture->grid.bytes + entry.info.address,
+                DICT_HEADER_BYTES);
     entry.info.address = find(fixture, host)->info.address;
     snprintf(entry.info.name, sizeof entry.info.name, "%s", name);
     region_entry_encode(&entry, copy);
@@ -259,10 +274,12 @@ static void forge(struct fixture *fixture, const char *host, const char *model, 
 static void forged_copies_never_grant_rights(void **state)
 {
     struct fixture *fixture = *state;
-    assert_true(model_create(&fixture->grid, "dict/a", MODEL_DIRECTORY_NODE, 1, 1) && model_create(&fixture->grid, "dict/b", 1, 1, 2));
+    assert_true(model_create(&fixture->grid, "dict/a", MODEL_DIRECTORY_NODE, 1, 1) &&
+                model_create(&fixture->grid, "dict/b", 1, 1, 2));
     take_snapshot(fixture);
     uint64_t address = find(fixture, "dict/a")->info.address;
-    assert_true(model_create_region(&fixture->grid, "x", 0, 4 * UNIT, 3) && model_create_region(&fixture->grid, "y", 0, 4 * UNIT, 4));
+    assert_true(model_create_region(&fixture->grid, "x", 0, 4 * UNIT, 3) &&
+                model_create_region(&fixture->grid, "y", 0, 4 * UNIT, 4));
     forge(fixture, "x", "dict/b", "dict/a");
     forge(fixture, "y", "dict/b", "dict/new");
     forge(fixture, "dict/b", "dict/b", "dict/other");
@@ -270,7 +287,8 @@ static void forged_copies_never_grant_rights(void **state)
     assert_string_equal(fixture->problem, "");
     assert_int_equal(fixture->grid.directory.count, 4);
     assert_int_equal(find(fixture, "dict/a")->info.address, address);
-    assert_false(find(fixture, "dict/b")->is_suspect || find(fixture, "x")->is_suspect || find(fixture, "y")->is_suspect);
+    assert_false(find(fixture, "dict/b")->is_suspect || find(fixture, "x")->is_suspect ||
+                 find(fixture, "y")->is_suspect);
 
     assert_true(recover(fixture, DIRECTORY, NODE(1)));
     assert_int_equal(find(fixture, "dict/a")->info.address, address);
@@ -301,7 +319,8 @@ static void migration_that_a_table_has_missed_is_suspect(void **state)
     assert_true(model_begin_migration(&fixture->grid, find(fixture, "dict/a"), 1));
     model_get_tables(&fixture->grid, ALL_NODES & ~DIRECTORY, &fixture->tables);
     assert_true(model_cut_over(&fixture->grid, "dict/a", 0, false));
-    assert_true(model_recover_with_tables(&fixture->grid, &fixture->snapshot, DIRECTORY, &fixture->tables, fixture->problem));
+    assert_true(
+        model_recover_with_tables(&fixture->grid, &fixture->snapshot, DIRECTORY, &fixture->tables, fixture->problem));
     assert_int_equal(find(fixture, "dict/a")->info.address, MODEL_SEGMENT_BYTES);
     assert_true(find(fixture, "dict/a")->is_suspect);
 }
@@ -309,11 +328,13 @@ static void migration_that_a_table_has_missed_is_suspect(void **state)
 static void regions_on_an_unreachable_node_stay_there_as_suspect(void **state)
 {
     struct fixture *fixture = *state;
-    assert_true(model_create(&fixture->grid, "dict/a", 0, 1, 1) && model_create_region(&fixture->grid, "x", 0, UNIT, 2));
+    assert_true(model_create(&fixture->grid, "dict/a", 0, 1, 1) &&
+                model_create_region(&fixture->grid, "x", 0, UNIT, 2));
     take_snapshot(fixture);
     model_drop(&fixture->grid, "dict/a");
     fixture->tables.state[0] = TABLE_UNREACHABLE;
-    assert_true(model_recover_with_tables(&fixture->grid, &fixture->snapshot, DIRECTORY, &fixture->tables, fixture->problem));
+    assert_true(
+        model_recover_with_tables(&fixture->grid, &fixture->snapshot, DIRECTORY, &fixture->tables, fixture->problem));
     assert_int_equal(find(fixture, "dict/a")->info.address, 0);
     assert_true(find(fixture, "dict/a")->is_suspect && find(fixture, "x")->is_suspect);
 }

@@ -107,17 +107,20 @@ static const char *check_layout(const struct model_grid *grid, unsigned lost)
         const struct region_entry *entry = &directory->entries[i];
         if (region_find_overlap(directory, entry->info.address, entry->info.address + entry->info.bytes, entry))
             return "two regions overlap";
-        if (entry->is_extended && (!region_find_placeholder(directory) || entry->placeholder != region_find_placeholder(directory)->info.address))
+        if (entry->is_extended && (!region_find_placeholder(directory) ||
+                                   entry->placeholder != region_find_placeholder(directory)->info.address))
             return "an extended entry does not point at the placeholder";
         for (size_t j = 0; j < i; j++)
             if (directory->entries[j].info.id == entry->info.id || entry->info.id >= directory->header.next_id)
                 return "an id is not unique";
-        if (region_is_structure_name(entry->info.name) && !(model_parse(grid, entry, &dict) && hash_range_equals(dict.range, entry->range)))
+        if (region_is_structure_name(entry->info.name) &&
+            !(model_parse(grid, entry, &dict) && hash_range_equals(dict.range, entry->range)))
             return "a part does not open, or has another range than its entry";
     }
     for (uint64_t at = 0; at < MODEL_BYTES; at += REGION_PART_ALIGNMENT) {
         const struct region_entry *entry = region_find_overlap(directory, at, at + 1, NULL);
-        if (is_lost(lost, at) && memcmp(grid->bytes + at, "mcompdic", 8) == 0 && !(entry && entry->info.address == at && entry->info.name[0] == 'd'))
+        if (is_lost(lost, at) && memcmp(grid->bytes + at, "mcompdic", 8) == 0 &&
+            !(entry && entry->info.address == at && entry->info.name[0] == 'd'))
             return "a recovered node has a part that the directory does not name";
     }
     return NULL;
@@ -133,24 +136,29 @@ static uint64_t seed_of(const struct model_grid *grid, const char *name, uint32_
 /** A key has its latest value if its node survived, and else that of the snapshot. Returns what is wrong, or NULL. */
 static const char *check_key(struct fixture *fixture, unsigned lost, const char *name, uint32_t key)
 {
-    const struct region_entry *before = model_find_part(&fixture->before, name, key), *old = model_find_part(&fixture->snapshot, name, key);
+    const struct region_entry *before = model_find_part(&fixture->before, name, key),
+                              *old = model_find_part(&fixture->snapshot, name, key);
     const struct region_entry *now = model_find_part(&fixture->grid, name, key);
     if (now && seed_of(&fixture->grid, name, key) != seed_of(&fixture->grid, name, 0))
         return "the parts of a dictionary have different seeds";
     if (!before)
         return NULL;
-    bool survives = !is_lost(lost, before->info.address), is_in_snapshot = seed_of(&fixture->snapshot, name, key) == seed_of(&fixture->before, name, key);
+    bool survives = !is_lost(lost, before->info.address),
+         is_in_snapshot = seed_of(&fixture->snapshot, name, key) == seed_of(&fixture->before, name, key);
     if (!is_in_snapshot && (lost & DIRECTORY || !survives)) /* The dictionary itself was created after the snapshot. */
         return NULL;
     fixture->compared++;
     if (!now)
         return "a key has no part";
-    if (model_get(&fixture->grid, now, key) != (survives ? model_get(&fixture->before, before, key) : model_get(&fixture->snapshot, old, key)))
-        return survives ? "a key on a surviving node has changed" : "a key on a lost node does not have its value of the snapshot";
+    if (model_get(&fixture->grid, now, key) !=
+        (survives ? model_get(&fixture->before, before, key) : model_get(&fixture->snapshot, old, key)))
+        return survives ? "a key on a surviving node has changed"
+                        : "a key on a lost node does not have its value of the snapshot";
     return NULL;
 }
 
-/** Zeroes unnamed memory, as an operator would. The loss of the directory leaves such memory, where younger dictionaries were. */
+/** Zeroes unnamed memory, as an operator would. The loss of the directory leaves such memory, where younger
+ *  dictionaries were. */
 static void zero_unnamed_memory(struct model_grid *grid)
 {
     static const uint8_t zeros[REGION_PAGE_BYTES];
@@ -242,7 +250,8 @@ static void create(struct model_grid *grid, const char *name, uint32_t node, uin
 
 static void migrate(struct model_grid *grid, const char *name, uint32_t node)
 {
-    assert_true(model_begin_migration(grid, model_find_part(grid, name, 0), node) && model_cut_over(grid, name, 0, false));
+    assert_true(model_begin_migration(grid, model_find_part(grid, name, 0), node) &&
+                model_cut_over(grid, name, 0, false));
     model_drop(grid, "migration/0");
 }
 
@@ -311,7 +320,8 @@ static void dropped_dictionary_leaves_space_for_the_parts_of_a_survivor(void **s
     model_copy(&fixture->snapshot, grid);
     model_drop(grid, "dict/dropped");
     create(grid, "dict/a", 0, 8);
-    assert_true(model_begin_migration(grid, model_find_part(grid, "dict/a", 0), MODEL_DIRECTORY_NODE) && model_cut_over(grid, "dict/a", 0, true));
+    assert_true(model_begin_migration(grid, model_find_part(grid, "dict/a", 0), MODEL_DIRECTORY_NODE) &&
+                model_cut_over(grid, "dict/a", 0, true));
     recover(fixture, DIRECTORY, NULL);
     assert_int_equal(get(grid, "dict/a"), 8);
     assert_non_null(model_find_part(grid, "dict/a", MODEL_KEYS - 1));
@@ -320,11 +330,13 @@ static void dropped_dictionary_leaves_space_for_the_parts_of_a_survivor(void **s
 }
 
 /* A tenant may write node 1, and the upper half of the directory's node without the directory. */
-static const struct region_span tenant[] = {{MODEL_SEGMENT_BYTES, 2 * MODEL_SEGMENT_BYTES}, {5 * MODEL_SEGMENT_BYTES / 2, 11 * MODEL_SEGMENT_BYTES / 4}};
+static const struct region_span tenant[] = {{MODEL_SEGMENT_BYTES, 2 * MODEL_SEGMENT_BYTES},
+                                            {5 * MODEL_SEGMENT_BYTES / 2, 11 * MODEL_SEGMENT_BYTES / 4}};
 
 static bool tenant_may_write(struct region_span span)
 {
-    return (span.from >= tenant[0].from && span.to <= tenant[0].to) || (span.from >= tenant[1].from && span.to <= tenant[1].to);
+    return (span.from >= tenant[0].from && span.to <= tenant[0].to) ||
+           (span.from >= tenant[1].from && span.to <= tenant[1].to);
 }
 
 static bool writers_may_write(struct region_span span, struct region_span other)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// A single timer for all operations in flight. Almost every call completes long before its deadline, and a timer per call would cost more than all its other
-// bookkeeping. So the timer is not reset when a call completes. When it fires, it scans the whole list.
+// A single timer for all operations in flight. Almost every call completes long before its deadline, and a timer per
+// call would cost more than all its other bookkeeping. So the timer is not reset when a call completes. When it fires,
+// it scans the whole list.
 import {callAt, now} from "./context.js";
 import {List, type Listed} from "./lists.js";
 
@@ -17,8 +18,7 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
 
     /** Ensures that the timer fires no later than `at`. */
     wakeBy(at: number): void {
-        if (at >= this.firesAt)
-            return;
+        if (at >= this.firesAt) return;
         clearTimeout(this.timer);
         this.firesAt = at;
         this.timer = callAt(at, () => this.fire()).unref();
@@ -28,14 +28,12 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
         const time = now();
         this.firesAt = Infinity;
         for (const item of this.all()) {
-            if (item.wakeAt > time || !this.has(item))
-                continue;
+            if (item.wakeAt > time || !this.has(item)) continue;
             item.wakeAt = Infinity;
             item.wake();
         }
         let next = Infinity;
-        for (let item = this.first; item; item = item.next)
-            next = Math.min(next, item.wakeAt);
+        for (let item = this.first; item; item = item.next) next = Math.min(next, item.wakeAt);
         this.wakeBy(next);
     }
 

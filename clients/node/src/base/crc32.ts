@@ -4,14 +4,12 @@
 const TABLE = new Int32Array(256);
 for (let i = 0; i < 256; i++) {
     let crc = i;
-    for (let bit = 0; bit < 8; bit++)
-        crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
+    for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
     TABLE[i] = crc;
 }
 
 export function crc32(bytes: Uint8Array, start = 0, end = bytes.length): number {
     let crc = -1;
-    for (let at = start; at < end; at++)
-        crc = (crc >>> 8) ^ TABLE[(crc ^ bytes[at]!) & 255]!;
+    for (let at = start; at < end; at++) crc = (crc >>> 8) ^ TABLE[(crc ^ bytes[at]!) & 255]!;
     return ~crc >>> 0;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Epochs keep an open region from accessing memory that has been reassigned to another region. Each request carries the epoch that its node had when the region
-// was last verified in the directory. See "Epochs" in docs/internals/regions.md for the rules and why they suffice.
+// Epochs keep an open region from accessing memory that has been reassigned to another region. Each request carries the
+// epoch that its node had when the region was last verified in the directory. See "Epochs" in docs/internals/regions.md
+// for the rules and why they suffice.
 
 const OLD_NODE = 1n; // marks a node without epoch support, which never rejects a request
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Instrumentation: publishes a grid's activity to node:diagnostics_channel, to event listeners, and to the debug log (NODE_DEBUG=mcomp).
-import * as diagnostics from "node:diagnostics_channel"; // namespace import, because Node before 18.19 has no tracingChannel
+// Instrumentation: publishes a grid's activity to node:diagnostics_channel, to event listeners, and to the debug log
+// (NODE_DEBUG=mcomp).
+// namespace import, because Node before 18.19 has no tracingChannel
+import * as diagnostics from "node:diagnostics_channel";
 import {debuglog} from "node:util";
 import {type Endpoint, formatEndpoint, type GridConfig} from "./config.js";
 import {McompError, type Why} from "./errors.js";
@@ -10,7 +12,8 @@ import {withJSON} from "./json.js";
 export interface CallInfo {
     /** Name of the grid. */
     readonly grid: string;
-    /** "read", "write", "multi", "fetch_add", "compare_and_swap", "transaction", "status" and so on. All mcomp clients use the same names. */
+    /** "read", "write", "multi", "fetch_add", "compare_and_swap", "transaction", "status" and so on. All mcomp clients
+     *  use the same names. */
     readonly operation: string;
     /** The ranges that the call reads or writes. For a transaction, only those that it writes. */
     readonly ranges: readonly {readonly address: bigint; readonly length: bigint}[];
@@ -22,7 +25,8 @@ export interface CallInfo {
     readonly error?: unknown;
 }
 
-/** Payload of a grid's "connected" and "disconnected" events, and of the channels "mcomp:connected" and "mcomp:disconnected". */
+/** Payload of a grid's "connected" and "disconnected" events, and of the channels "mcomp:connected" and
+ *  "mcomp:disconnected". */
 export interface ConnectionInfo {
     /** Name of the grid. */
     readonly grid: string;
@@ -34,7 +38,8 @@ export interface ConnectionInfo {
 
 const calls = (diagnostics as Partial<typeof diagnostics>).tracingChannel?.<unknown, CallInfo>("mcomp:call");
 const traceChannels = calls ? [calls.start, calls.end, calls.asyncStart, calls.asyncEnd, calls.error] : [];
-const connected = diagnostics.channel("mcomp:connected"), disconnected = diagnostics.channel("mcomp:disconnected");
+const connected = diagnostics.channel("mcomp:connected"),
+    disconnected = diagnostics.channel("mcomp:disconnected");
 const log = debuglog("mcomp");
 
 const names = new Map<string, string>();
@@ -42,8 +47,7 @@ const names = new Map<string, string>();
 /** Converts a request's field name to an operation name, such as "dictPut" to "dict_put". */
 export function operationName(field: string): string {
     let name = names.get(field);
-    if (name === undefined)
-        names.set(field, name = field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`));
+    if (name === undefined) names.set(field, (name = field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)));
     return name;
 }
 
@@ -57,14 +61,22 @@ export function trace<Result>(info: CallInfo, run: () => Promise<Result>): Promi
     return calls!.tracePromise(run, info);
 }
 
-/** Publishes a "connected" event, or a "disconnected" event if `reason` is set. `emit` notifies the grid's listeners. */
-export function publishConnectionEvent({grid}: GridConfig, node: number, address: Endpoint, reason: Why | undefined,
-    emit: (event: string, info: ConnectionInfo) => void): void {
-    const channel = reason ? disconnected : connected, error = reason && new McompError({...reason, node});
+/** Publishes a "connected" event, or a "disconnected" event if `reason` is set. `emit` notifies the grid's
+ *  listeners. */
+export function publishConnectionEvent(
+    {grid}: GridConfig,
+    node: number,
+    address: Endpoint,
+    reason: Why | undefined,
+    emit: (event: string, info: ConnectionInfo) => void,
+): void {
+    const channel = reason ? disconnected : connected,
+        error = reason && new McompError({...reason, node});
     const info = withJSON({grid, node, address, error});
     log("grid %s: node %d (%s): %s", grid, node, formatEndpoint(address), reason?.text ?? "connected");
     channel.publish(info);
-    process.nextTick(emit, reason ? "disconnected" : "connected", info); // deferred, so that a listener's exception cannot unwind our stack
+    // deferred, so that a listener's exception cannot unwind our stack
+    process.nextTick(emit, reason ? "disconnected" : "connected", info);
 }
 
 // ---- OpenTelemetry ----
@@ -81,22 +93,34 @@ export interface Span {
 /** Argument of {@link openTelemetry}: a Tracer, a Meter, or both, from @opentelemetry/api. */
 export interface Telemetry {
     readonly tracer?: {startSpan(name: string, options?: {kind?: number; attributes?: Attributes}): Span} | undefined;
-    readonly meter?: {createHistogram(name: string, options?: {unit?: string; description?: string; advice?: {explicitBucketBoundaries?: number[]}}):
-        {record(value: number, attributes?: Attributes): void}} | undefined;
+    readonly meter?:
+        | {
+              createHistogram(
+                  name: string,
+                  options?: {unit?: string; description?: string; advice?: {explicitBucketBoundaries?: number[]}},
+              ): {record(value: number, attributes?: Attributes): void};
+          }
+        | undefined;
 }
 
 // histogram buckets in seconds, as the semantic conventions advise; the defaults assume milliseconds
 const BUCKETS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10];
-const CLIENT = 2, ERROR = 2; // SpanKind, SpanStatusCode
+const CLIENT = 2,
+    ERROR = 2; // SpanKind, SpanStatusCode
 
 function attributesOf({grid, operation, address, error}: CallInfo): Attributes {
-    return {"db.system.name": "mcomp", "db.namespace": grid, "db.operation.name": operation,
+    return {
+        "db.system.name": "mcomp",
+        "db.namespace": grid,
+        "db.operation.name": operation,
         ...(address && {"server.address": address.host, "server.port": address.port}),
         ...(error instanceof Error && {"error.type": error.name}),
-        ...(error instanceof McompError && {"db.response.status_code": error.status})};
+        ...(error instanceof McompError && {"db.response.status_code": error.status}),
+    };
 }
 
-/** Records a span for each call on any grid, and a histogram of call durations. Names follow the semantic conventions for databases:
+/** Records a span for each call on any grid, and a histogram of call durations. Names follow the semantic conventions
+ *  for databases:
  *
  *  ```ts
  *  import {metrics, trace} from "@opentelemetry/api";
@@ -105,18 +129,24 @@ function attributesOf({grid, operation, address, error}: CallInfo): Attributes {
  *
  *  Returns a function that stops recording. Requires Node 18.19 or later, and does nothing in earlier versions. */
 export function openTelemetry({tracer, meter}: Telemetry): () => void {
-    const durations = meter?.createHistogram("db.client.operation.duration", {unit: "s", description: "Duration of database client operations.",
-        advice: {explicitBucketBoundaries: [...BUCKETS]}});
+    const durations = meter?.createHistogram("db.client.operation.duration", {
+        unit: "s",
+        description: "Duration of database client operations.",
+        advice: {explicitBucketBoundaries: [...BUCKETS]},
+    });
     const started = new WeakMap<CallInfo, {readonly span: Span | undefined; readonly at: number}>();
     const subscriber = {
         start: (call: CallInfo) => {
-            const span = tracer?.startSpan(`${call.operation} ${call.grid}`, {kind: CLIENT, attributes: attributesOf(call)});
+            const span = tracer?.startSpan(`${call.operation} ${call.grid}`, {
+                kind: CLIENT,
+                attributes: attributesOf(call),
+            });
             started.set(call, {span, at: performance.now()});
         },
         asyncEnd: (call: CallInfo) => {
-            const {span, at} = started.get(call) ?? {}, attributes = attributesOf(call);
-            if (at === undefined)
-                return; // the call started before we subscribed
+            const {span, at} = started.get(call) ?? {},
+                attributes = attributesOf(call);
+            if (at === undefined) return; // the call started before we subscribed
             if (call.error !== undefined) {
                 span?.setAttributes(attributes);
                 span?.setStatus({code: ERROR, message: String((call.error as Error).message)});

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Discovers a grid's configuration from its nodes. One node's Hello response has everything except the other nodes' addresses. Those come from the WRONG_NODE
-// errors that it returns for reads of their segments.
+// Discovers a grid's configuration from its nodes. One node's Hello response has everything except the other nodes'
+// addresses. Those come from the WRONG_NODE errors that it returns for reads of their segments.
 import {resolve} from "node:path";
 import {isDeepStrictEqual} from "node:util";
 import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, toEndpoint} from "../base/config.js";
@@ -16,7 +16,10 @@ const MESSAGE_MAX = 1 << 30;
 function parseEndpoint(address: string): Endpoint {
     const endpoint = toEndpoint(address);
     if (!endpoint)
-        throw new McompError({status: "INVALID_ARGUMENT", text: `${JSON.stringify(address)} is no address of a node: write HOST:PORT, as in 192.0.2.1:7100`});
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: `${JSON.stringify(address)} is no address of a node: write HOST:PORT, as in 192.0.2.1:7100`,
+        });
     return endpoint;
 }
 
@@ -24,15 +27,28 @@ function parseEndpoint(address: string): Endpoint {
 export function provisionalConfig({addresses, grid = "", files}: ConnectionString): GridConfig {
     const ca = files.ca ?? process.env["MCOMP_CA"];
     if (addresses.length === 0)
-        throw new McompError({status: "INVALID_ARGUMENT", text: "no address was given: write that of a node, as in 192.0.2.1:7100"});
-    return {grid, segmentSize: 0n, nodes: addresses.map(parseEndpoint), maxMessage: MESSAGE_MAX, ...(ca && {ca: resolve(ca)})};
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: "no address was given: write that of a node, as in 192.0.2.1:7100",
+        });
+    return {
+        grid,
+        segmentSize: 0n,
+        nodes: addresses.map(parseEndpoint),
+        maxMessage: MESSAGE_MAX,
+        ...(ca && {ca: resolve(ca)}),
+    };
 }
 
 /** Parses the addresses that a server reports for a node. Errors: McompError INVALID_ARGUMENT. */
 export function parseNodeConfig(reported: {address: string} & Partial<Record<keyof NodeConfig, string>>): NodeConfig {
     const optional = (address: string | undefined) => (address ? parseEndpoint(address) : undefined);
-    return {address: parseEndpoint(reported.address), snapshotAddress: optional(reported.snapshotAddress), secondAddress: optional(reported.secondAddress),
-        secondSnapshotAddress: optional(reported.secondSnapshotAddress)};
+    return {
+        address: parseEndpoint(reported.address),
+        snapshotAddress: optional(reported.snapshotAddress),
+        secondAddress: optional(reported.secondAddress),
+        secondSnapshotAddress: optional(reported.secondSnapshotAddress),
+    };
 }
 
 /** A request to the node at one of the given addresses. */
@@ -47,48 +63,81 @@ class DiscoveryCall extends PlainCall {
 
     override pieceFailed(piece: Piece, notDone: boolean, reason: Why): void {
         this.owner = reason.owner;
-        if (reason.owner)
-            this.pieceDone(piece);
-        else
-            super.pieceFailed(piece, notDone, reason);
+        if (reason.owner) this.pieceDone(piece);
+        else super.pieceFailed(piece, notDone, reason);
     }
 }
 
-/** Queries all nodes of a provisional configuration and returns the full one. The first node to respond is used. Errors: McompError. */
+/** Queries all nodes of a provisional configuration and returns the full one. The first node to respond is used.
+ *  Errors: McompError. */
 export async function discover(context: Context, timeoutMs: number): Promise<GridConfig> {
     const {nodes: given, ca, grid: expectedGrid} = context.config;
     const responses = given.map(async (_, number) => {
         await new DiscoveryCall(context, timeoutMs, number, {case: "status", value: {}}).run();
-        const conn = context.conn(number), {node, nodeCount} = conn.hello!;
+        const conn = context.conn(number),
+            {node, nodeCount} = conn.hello!;
         if (nodeCount > 0 && node >= nodeCount)
-            throw new McompError({status: "UNAVAILABLE", text: `${conn.title} is node ${node}, which has not joined the grid yet`});
+            throw new McompError({
+                status: "UNAVAILABLE",
+                text: `${conn.title} is node ${node}, which has not joined the grid yet`,
+            });
         return conn;
     });
-    const {node: number, hello, title} = await Promise.any(responses).catch(({errors}: AggregateError) => { throw errors[0]; });
-    const {grid, segmentSize, nodes: initial, nodeCount, node, maxMessage} = hello!, count = Math.max(initial, nodeCount);
+    const {
+        node: number,
+        hello,
+        title,
+    } = await Promise.any(responses).catch(({errors}: AggregateError) => {
+        throw errors[0];
+    });
+    const {grid, segmentSize, nodes: initial, nodeCount, node, maxMessage} = hello!,
+        count = Math.max(initial, nodeCount);
     const locateNode = async (other: number) => {
-        const call = new DiscoveryCall(context, timeoutMs, number, {case: "read", value: {address: BigInt(other) * segmentSize, length: 1n}});
+        const call = new DiscoveryCall(context, timeoutMs, number, {
+            case: "read",
+            value: {address: BigInt(other) * segmentSize, length: 1n},
+        });
         await call.run();
         return parseNodeConfig(call.owner ?? {address: ""});
     };
     if (initial === 0 || node >= count || count > NODES_MAX || segmentSize === 0n)
-        throw new McompError({status: "INTERNAL", text: `${title}: it says that it is node ${node} of ${count}, with ${segmentSize} bytes`});
+        throw new McompError({
+            status: "INTERNAL",
+            text: `${title}: it says that it is node ${node} of ${count}, with ${segmentSize} bytes`,
+        });
     if (expectedGrid && expectedGrid !== grid)
-        throw new McompError({status: "FAILED_PRECONDITION",
-            text: `the connection string names grid "${expectedGrid}", and the nodes belong to grid "${grid}"`});
+        throw new McompError({
+            status: "FAILED_PRECONDITION",
+            text: `the connection string names grid "${expectedGrid}", and the nodes belong to grid "${grid}"`,
+        });
     if (given.length === count && node !== number)
-        throw new McompError({status: "INVALID_ARGUMENT", text: `${title} is node ${node}: give the addresses of all nodes in their order, or that of one`});
-    const inOrder = node === number && [initial, count].includes(given.length) ? given : [], isPair = hello!.secondAddress !== "";
-    const all = await Promise.all(Array.from({length: count}, async (_, i): Promise<NodeConfig> => {
-        const address = inOrder[i];
-        if (!isPair && (address || i === node))
-            return {address: address ?? given[number]!};
-        const reported = i === node ? parseNodeConfig(hello!) : await locateNode(i);
-        // The grid may know a node under a different address than the caller does. In that case its second process is unknown.
-        return !address || [reported.address, reported.secondAddress].some((item) => isDeepStrictEqual(item, address)) ? reported : {address};
-    }));
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: `${title} is node ${node}: give the addresses of all nodes in their order, or that of one`,
+        });
+    const inOrder = node === number && [initial, count].includes(given.length) ? given : [],
+        isPair = hello!.secondAddress !== "";
+    const all = await Promise.all(
+        Array.from({length: count}, async (_, i): Promise<NodeConfig> => {
+            const address = inOrder[i];
+            if (!isPair && (address || i === node)) return {address: address ?? given[number]!};
+            const reported = i === node ? parseNodeConfig(hello!) : await locateNode(i);
+            // The grid may know a node under a different address than the caller does. In that case its second process is
+            // unknown.
+            return !address ||
+                [reported.address, reported.secondAddress].some((item) => isDeepStrictEqual(item, address))
+                ? reported
+                : {address};
+        }),
+    );
     const first = all.slice(0, initial);
-    return {grid, segmentSize, maxMessage: Number(maxMessage), ...(ca && {ca}), nodes: first.map((item) => item.address),
+    return {
+        grid,
+        segmentSize,
+        maxMessage: Number(maxMessage),
+        ...(ca && {ca}),
+        nodes: first.map((item) => item.address),
         ...((isPair || inOrder.length === 0) && {secondAddresses: first.map((item) => item.secondAddress)}),
-        ...(count > initial && {addedNodes: all.slice(initial)})};
+        ...(count > initial && {addedNodes: all.slice(initial)}),
+    };
 }

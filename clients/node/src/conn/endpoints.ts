@@ -3,7 +3,8 @@
 import {lookup} from "node:dns/promises";
 import type {Endpoint, GridConfig, NodeConfig} from "../base/config.js";
 
-/** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects requests. */
+/** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects
+ *  requests. */
 export class NodeEndpoints {
     all: readonly Endpoint[];
     /** Index of the process that is believed to be the primary. */
@@ -21,17 +22,17 @@ export class NodeEndpoints {
         return this.all.length > 1;
     }
 
-    /** Resolves an endpoint's host name to IP addresses. For a replicated node, the cached result is used while either process is reachable, because the name
-     *  server may have failed together with the other process. */
+    /** Resolves an endpoint's host name to IP addresses. For a replicated node, the cached result is used while either
+     *  process is reachable, because the name server may have failed together with the other process. */
     async resolve(index: number): Promise<readonly string[]> {
         const cached = this.isPair ? this.resolved[index] : undefined;
-        if (cached && !this.all.every((_, i) => this.unreachable[i]))
-            return cached;
+        if (cached && !this.all.every((_, i) => this.unreachable[i])) return cached;
         try {
-            return (this.resolved[index] = (await lookup(this.all[index]!.host, {all: true})).map((entry) => entry.address));
+            return (this.resolved[index] = (await lookup(this.all[index]!.host, {all: true})).map(
+                (entry) => entry.address,
+            ));
         } catch (error) {
-            if (cached)
-                return cached;
+            if (cached) return cached;
             this.unreachable[index] = true;
             throw error;
         }
@@ -53,13 +54,21 @@ export class NodeTable {
     addressLimit = 0n;
 
     constructor(private readonly config: GridConfig) {
-        this.listed = config.nodes.map((address, node) => new NodeEndpoints({address, snapshotAddress: config.snapshotAddresses?.[node],
-            secondAddress: config.secondAddresses?.[node], secondSnapshotAddress: config.secondSnapshotAddresses?.[node]}));
+        this.listed = config.nodes.map(
+            (address, node) =>
+                new NodeEndpoints({
+                    address,
+                    snapshotAddress: config.snapshotAddresses?.[node],
+                    secondAddress: config.secondAddresses?.[node],
+                    secondSnapshotAddress: config.secondSnapshotAddresses?.[node],
+                }),
+        );
         this.count = config.nodes.length;
         this.recordGrowth(0, config.addedNodes);
     }
 
-    /** Records the node count and the added nodes that a server has reported. Keeps known addresses, and skips nodes without one. */
+    /** Records the node count and the added nodes that a server has reported. Keeps known addresses, and skips nodes
+     *  without one. */
     recordGrowth(count: number, added: readonly NodeConfig[] = []): void {
         const {listed, config} = this;
         listed.push(...added.slice(listed.length - config.nodes.length).map((node) => new NodeEndpoints(node)));
@@ -70,6 +79,9 @@ export class NodeTable {
     /** Records the added nodes that another handle of the same grid knows. */
     copyFrom(other: NodeTable): void {
         if (other !== this)
-            this.recordGrowth(other.count, other.listed.slice(this.config.nodes.length).map(({config}) => config));
+            this.recordGrowth(
+                other.count,
+                other.listed.slice(this.config.nodes.length).map(({config}) => config),
+            );
     }
 }

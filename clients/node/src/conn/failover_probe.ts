@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// Detects a connection that is dead although its socket reports no error. Either the network was down and TCP is still backing off, or the node is replicated
-// and has failed over to its other process.
+// Detects a connection that is dead although its socket reports no error. Either the network was down and TCP is still
+// backing off, or the node is replicated and has failed over to its other process.
 import {callAt, now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {Connection} from "./connection.js";
 import {MessagePiece, type PieceOwner} from "./piece.js";
 
-const IDLE_MS = 400;         // time without a response before the node is pinged; after the same time again, its other process is probed
+// time without a response before the node is pinged; after the same time again, its other process is probed
+const IDLE_MS = 400;
 const IDLE_SINGLE_MS = 1000; // like IDLE_MS for a node with one process, which is probed on a new connection
-const HEAD_START_MS = 100;   // when connecting, how long the last known primary is tried alone
-const POLL_MS = 100;         // interval between checks whether probing can stop
+const HEAD_START_MS = 100; // when connecting, how long the last known primary is tried alone
+const POLL_MS = 100; // interval between checks whether probing can stop
 
 /** The probe's view of the connection that it monitors. */
 export interface MonitoredConnection {
@@ -26,21 +27,26 @@ export interface MonitoredConnection {
     /** When data was last received, on the now() clock. */
     readonly touchedAt: number;
     sendPing(): void;
-    /** Reconnects, because the other process is now the primary, or because the only process responds on a new connection. */
+    /** Reconnects, because the other process is now the primary, or because the only process responds on a new
+     *  connection. */
     switchOver(): void;
     /** Creates the connection used for probing. It has no probe of its own. */
     createProbeConnection(): Connection;
 }
 
-/** Monitors a connection while a response is outstanding. If none arrives, or only rejections, it polls the node's other process until one of the two serves
- *  requests. At most one is the primary, so responses still outstanding from the other can be dropped. A node with only one process is probed on a new
- *  connection. */
+/** Monitors a connection while a response is outstanding. If none arrives, or only rejections, it polls the node's
+ *  other process until one of the two serves requests. At most one is the primary, so responses still outstanding from
+ *  the other can be dropped. A node with only one process is probed on a new connection. */
 export class FailoverProbe implements PieceOwner {
     private state: "inactive" | "monitoring" | "pinged" | "probing" = "inactive";
     private since = 0; // when the current state was entered
     private timer: NodeJS.Timeout | undefined;
     private probeConn: Connection | undefined;
-    private readonly request = new MessagePiece(this, {case: "status", value: {}}, (result) => result.case === "nodeStatus");
+    private readonly request = new MessagePiece(
+        this,
+        {case: "status", value: {}},
+        (result) => result.case === "nodeStatus",
+    );
     /** The error from the last failed probe. */
     private lastError: Why | undefined;
 
@@ -66,8 +72,7 @@ export class FailoverProbe implements PieceOwner {
 
     /** Starts probing. Call it when the node is unreachable or rejects requests. */
     startProbing(): void {
-        if (this.state === "probing")
-            return;
+        if (this.state === "probing") return;
         this.enterState("probing", now() + POLL_MS);
         this.probeConn = this.main.createProbeConnection();
         this.probeConn.append(this.request);
@@ -86,18 +91,15 @@ export class FailoverProbe implements PieceOwner {
 
     private onTimer(): void {
         const {main} = this;
-        if (this.state === "probing")
-            this.continueProbing();
-        else if (!main.isReady && main.hasQueuedRequests && main.isPair)
-            this.startProbing();
-        else if (!main.hasRequestsInFlight)
-            this.stop();
-        else
-            this.continueMonitoring();
+        if (this.state === "probing") this.continueProbing();
+        else if (!main.isReady && main.hasQueuedRequests && main.isPair) this.startProbing();
+        else if (!main.hasRequestsInFlight) this.stop();
+        else this.continueMonitoring();
     }
 
     private continueMonitoring(): void {
-        const hasReceived = this.main.touchedAt > this.since, lastActivity = hasReceived ? this.main.touchedAt : this.since;
+        const hasReceived = this.main.touchedAt > this.since,
+            lastActivity = hasReceived ? this.main.touchedAt : this.since;
         if (now() < lastActivity + this.idleMs || (this.state === "pinged" && hasReceived)) {
             this.enterState("monitoring", lastActivity + this.idleMs);
             this.since = lastActivity;
@@ -110,15 +112,14 @@ export class FailoverProbe implements PieceOwner {
     }
 
     private continueProbing(): void {
-        const {main, since} = this, isHealthy = main.isReady && !main.isRefused && main.touchedAt > since;
+        const {main, since} = this,
+            isHealthy = main.isReady && !main.isRefused && main.touchedAt > since;
         if (isHealthy || !(main.hasQueuedRequests || (main.isReady && main.hasRequestsInFlight))) {
             this.stop();
-            if (main.hasRequestsInFlight)
-                this.startMonitoring();
+            if (main.hasRequestsInFlight) this.startMonitoring();
             return;
         }
-        if (this.request.state === "idle")
-            this.probeConn!.append(this.request);
+        if (this.request.state === "idle") this.probeConn!.append(this.request);
         this.enterState("probing", now() + POLL_MS);
         this.since = since;
     }

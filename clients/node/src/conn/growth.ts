@@ -14,20 +14,26 @@ const SUPERSEDED: Why = {status: "CANCELLED", text: "another node has responded"
 function recordAddedNodes({config, nodes}: Context, {addedNodes}: StatusResult): boolean {
     const count = config.nodes.length + addedNodes.length;
     try {
-        if (count <= NODES_MAX)
-            nodes.recordGrowth(count, addedNodes.map(parseNodeConfig));
+        if (count <= NODES_MAX) nodes.recordGrowth(count, addedNodes.map(parseNodeConfig));
         return count <= NODES_MAX;
     } catch {
         return false;
     }
 }
 
-/** Queries all nodes for the added nodes, and records the first response. Any will do, since a new node serves only after all others know of it. */
+/** Queries all nodes for the added nodes, and records the first response. Any will do, since a new node serves only
+ *  after all others know of it. */
 export async function refreshNodes(context: Context, options: CallOptions, defaultMs: number): Promise<void> {
     const calls = Array.from({length: context.nodes.count}, (_, node) => {
         const call = new PlainCall(context, options, defaultMs, []);
-        call.add(node, new MessagePiece(call, {case: "status", value: {addedNodes: true}},
-            (result) => result.case === "nodeStatus" && recordAddedNodes(context, result.value)));
+        call.add(
+            node,
+            new MessagePiece(
+                call,
+                {case: "status", value: {addedNodes: true}},
+                (result) => result.case === "nodeStatus" && recordAddedNodes(context, result.value),
+            ),
+        );
         return call;
     });
     try {
@@ -35,6 +41,5 @@ export async function refreshNodes(context: Context, options: CallOptions, defau
     } catch (error) {
         throw (error as AggregateError).errors[0];
     }
-    for (const call of calls.filter((item) => item.isUnderWay()))
-        call.cancel(SUPERSEDED);
+    for (const call of calls.filter((item) => item.isUnderWay())) call.cancel(SUPERSEDED);
 }

@@ -9,12 +9,25 @@ const PROTOCOL_VERSION = 1;
 const LIBRARY = "mcomp-node/0.4.0"; // as servers are told
 const MESSAGE_MIN = 4096n;
 
-/** Returns the first frame of a connection to `node`, or to any node if that is undefined. It is valid until the next frame is encoded. */
+/** Returns the first frame of a connection to `node`, or to any node if that is undefined. It is valid until the next
+ *  frame is encoded. */
 export function encodeHello(context: Context, node: number | undefined, unixKey = 0n): Uint8Array {
     const {config, clientName, program, connectTimeoutMs, isKnown} = context;
-    const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: node === undefined ? 0 : node + 1};
+    const ours = {
+        grid: config.grid,
+        segmentSize: config.segmentSize,
+        nodes: config.nodes.length,
+        nodePlusOne: node === undefined ? 0 : node + 1,
+    };
     const self = {client: clientName, program, library: LIBRARY, processId: BigInt(process.pid)};
-    const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, supportsGrowth: true, unixKey, ...(isKnown && ours)};
+    const hello = {
+        protocolVersion: PROTOCOL_VERSION,
+        ...self,
+        takesFarewell: true,
+        supportsGrowth: true,
+        unixKey,
+        ...(isKnown && ours),
+    };
     return encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello});
 }
 
@@ -24,8 +37,7 @@ export function findMismatch({config, isKnown}: Context, node: number, result: H
         return `the node uses protocol version ${result.protocolVersion}, this client uses ${PROTOCOL_VERSION}`;
     if (result.maxMessage < MESSAGE_MIN)
         return `the node's max_message is ${result.maxMessage}, less than the minimum of ${MESSAGE_MIN}`;
-    if (!isKnown)
-        return undefined;
+    if (!isKnown) return undefined;
     if (result.grid !== config.grid)
         return `the node's grid is ${JSON.stringify(result.grid)}, this client's is "${config.grid}"`;
     if (result.segmentSize !== config.segmentSize)
@@ -35,7 +47,8 @@ export function findMismatch({config, isKnown}: Context, node: number, result: H
     return result.node === node ? undefined : `this address belongs to node ${result.node}, not to node ${node}`;
 }
 
-/** Returns true if the user asked to be told of lost memory, and the node's memory is not the one that the client first saw. Records that first one. */
+/** Returns true if the user asked to be told of lost memory, and the node's memory is not the one that the client first
+ *  saw. Records that first one. */
 export function hasLostMemory({firstMemory}: Context, node: number, {segmentId}: HelloResult): boolean {
     const known = firstMemory?.get(node) ?? segmentId;
     firstMemory?.set(node, known);

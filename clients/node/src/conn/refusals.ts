@@ -5,9 +5,17 @@ import type {Response} from "../gen/mcomp_pb.js";
 
 /** Returns the status and a readable text for an error response. */
 export function explain(response: Response): Why {
-    const status = statusName(response.status), {result} = response;
-    const owner = result.case === "wrongNode" ? ` (the server says they belong to node ${result.value.node}, ${JSON.stringify(result.value.address)})` : "";
-    return {status, text: (response.message || status) + owner, ...(result.case === "wrongNode" && {owner: result.value})};
+    const status = statusName(response.status),
+        {result} = response;
+    const owner =
+        result.case === "wrongNode"
+            ? ` (the server says they belong to node ${result.value.node}, ${JSON.stringify(result.value.address)})`
+            : "";
+    return {
+        status,
+        text: (response.message || status) + owner,
+        ...(result.case === "wrongNode" && {owner: result.value}),
+    };
 }
 
 /** Returns true if a new connection would be refused in the same way. */

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Connects to the Unix socket of a node on the same machine, which uses less CPU than TCP (docs/reference/protocol.md, "Unix sockets").
+// Connects to the Unix socket of a node on the same machine, which uses less CPU than TCP (docs/reference/protocol.md,
+// "Unix sockets").
 import {writeSync} from "node:fs";
 import {type OnReadOpts, Socket, type SocketConstructorOpts} from "node:net";
 import type {HelloResult} from "../gen/mcomp_pb.js";
@@ -8,31 +9,44 @@ const NAME_BYTES = 108; // size of sockaddr_un.sun_path
 
 type WriteCallback = (error?: Error | null) => void;
 
-/** Returns true if the runtime can connect to an abstract name. Node before 20.8 rejects it, or connects to a name of only zeros that anyone may bind. */
-export function supportsAbstractNames(versions: Readonly<Record<string, string | undefined>> = process.versions): boolean {
+/** Returns true if the runtime can connect to an abstract name. Node before 20.8 rejects it, or connects to a name of
+ *  only zeros that anyone may bind. */
+export function supportsAbstractNames(
+    versions: Readonly<Record<string, string | undefined>> = process.versions,
+): boolean {
     const [major = 0, minor = 0] = (versions["node"] ?? "").split(".").map(Number);
     return !versions["bun"] && !versions["deno"] && (major > 20 || (major === 20 && minor >= 8));
 }
 
 function isEnabled(): boolean {
     const setting = process.env["MCOMP_UNIX"];
-    return process.platform === "linux" && (setting === "yes" || (setting !== "no" && process.env["MCOMP_LOCAL"] !== "no")) && supportsAbstractNames();
+    return (
+        process.platform === "linux" &&
+        (setting === "yes" || (setting !== "no" && process.env["MCOMP_LOCAL"] !== "no")) &&
+        supportsAbstractNames()
+    );
 }
 
 /** Returns true if the client may switch to the socket named in the Hello response that it received on `tcp`. */
-export function mayUseUnixSocket({unixSocket, clientPort}: Pick<HelloResult, "unixSocket" | "clientPort">, tcp: Pick<Socket, "localPort">): boolean {
+export function mayUseUnixSocket(
+    {unixSocket, clientPort}: Pick<HelloResult, "unixSocket" | "clientPort">,
+    tcp: Pick<Socket, "localPort">,
+): boolean {
     const ownsPaddedName = unixSocket !== 0n && unixSocket % 2n === 0n; // otherwise any process may bind that name
-    const isDirect = clientPort === tcp.localPort;                      // a proxy must not be bypassed
+    const isDirect = clientPort === tcp.localPort; // a proxy must not be bypassed
     return ownsPaddedName && isDirect && !("encrypted" in tcp) && isEnabled(); // never downgrade from TLS
 }
 
-/** A socket that ignores EPIPE. A write fails with it as soon as the node has closed, and Node would then discard the unread responses and the shutdown
- *  notice, which tell the outcome of each request. The reader reports the end of the connection after those. */
+/** A socket that ignores EPIPE. A write fails with it as soon as the node has closed, and Node would then discard the
+ *  unread responses and the shutdown notice, which tell the outcome of each request. The reader reports the end of the
+ *  connection after those. */
 export class UnixSocket extends Socket {
-    /** Writes the first `bytes` bytes without the stream machinery, which costs more than the rest of a call. Nothing may be queued. Returns how many were
-     *  accepted; the caller passes the rest to write(), which also reports any error. */
+    /** Writes the first `bytes` bytes without the stream machinery, which costs more than the rest of a call. Nothing
+     *  may be queued. Returns how many were accepted; the caller passes the rest to write(), which also reports any
+     *  error. */
     tryWrite(buffer: Uint8Array, bytes: number): number {
-        const fd = (this as {_handle?: {fd?: number} | null})._handle?.fd ?? -1; // not a documented property, so it may be missing
+        // not a documented property, so it may be missing
+        const fd = (this as {_handle?: {fd?: number} | null})._handle?.fd ?? -1;
         try {
             return fd < 0 ? 0 : writeSync(fd, buffer, 0, bytes);
         } catch {
@@ -53,8 +67,9 @@ function ignoringBrokenPipe(done: WriteCallback): WriteCallback {
     return (error?: NodeJS.ErrnoException | null) => done(error?.code === "EPIPE" ? null : error);
 }
 
-/** Connects to the Unix socket `number`, and calls `done` with the paused socket, or with undefined if it cannot be reached. Between the two, the event loop
- *  polls all other sockets, so `done` can tell whether the node's TCP connection outlived the connect. */
+/** Connects to the Unix socket `number`, and calls `done` with the paused socket, or with undefined if it cannot be
+ *  reached. Between the two, the event loop polls all other sockets, so `done` can tell whether the node's TCP
+ *  connection outlived the connect. */
 export function connectUnix(number: bigint, onread: OnReadOpts, done: (socket: Socket | undefined) => void): void {
     const socket = new UnixSocket({onread} as SocketConstructorOpts);
     // Some versions of Node pad the name with zeros and some do not. A name of full length means the same to all.
@@ -64,5 +79,6 @@ export function connectUnix(number: bigint, onread: OnReadOpts, done: (socket: S
         () => {
             socket.destroy();
             done(undefined);
-        });
+        },
+    );
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Leased locks, which are released automatically when their holder dies. See docs/reference/protocol.md for the messages. Each Grid object is one lock owner.
-// It has a dedicated connection to each node where it holds or awaits locks, which keeps its lock requests in order.
+// Leased locks, which are released automatically when their holder dies. See docs/reference/protocol.md for the
+// messages. Each Grid object is one lock owner. It has a dedicated connection to each node where it holds or awaits
+// locks, which keeps its lock requests in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
 import {callAt, type Context, now} from "../base/context.js";
@@ -13,23 +14,26 @@ import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
 import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 
-const LEASE_DEFAULT_MS = 10000, LEASE_MIN_MS = 1000, LEASE_MAX_MS = 30000;
-const RENEWALS = 3;       // lease renewals per lease period
-const RETRY_MS = 100;        // delay before a failed renewal is retried
+const LEASE_DEFAULT_MS = 10000,
+    LEASE_MIN_MS = 1000,
+    LEASE_MAX_MS = 30000;
+const RENEWALS = 3; // lease renewals per lease period
+const RETRY_MS = 100; // delay before a failed renewal is retried
 const WAIT_FOREVER = 0xffffffff;
 const NAME_BYTES_MAX = 256;
 const EXCLUSIVE = 0xffffn;
 
 /** Options of {@link Grid.lock}. `timeoutMs` defaults to Infinity. */
 export interface LockOptions extends CallOptions {
-    /** Acquire the lock in shared mode. An exclusive request waits for all shared holders, and later requests queue after it. Default: exclusive. */
+    /** Acquire the lock in shared mode. An exclusive request waits for all shared holders, and later requests queue
+     *  after it. Default: exclusive. */
     readonly shared?: boolean | undefined;
     /** If false, fail with DEADLINE_EXCEEDED instead of waiting while others hold the lock. */
     readonly wait?: boolean | undefined;
     /** The holder's name as shown to other clients, at most 256 bytes. Default: "HOST PID". */
     readonly name?: string | undefined;
-    /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all its locks. Default: the previous value,
-     *  initially 10000. */
+    /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all
+     *  its locks. Default: the previous value, initially 10000. */
     readonly leaseMs?: number | undefined;
 }
 
@@ -37,15 +41,15 @@ export interface LockOptions extends CallOptions {
 
 let suspendedMs = uptime() * 1000 - now();
 
-/** Returns milliseconds on a clock that keeps running during system suspend. It is cheap, but omits any suspend since the last exactClock(). */
+/** Returns milliseconds on a clock that keeps running during system suspend. It is cheap, but omits any suspend since
+ *  the last exactClock(). */
 function clock(): number {
     return now() + suspendedMs;
 }
 
 function exactClock(): number {
     const exact = uptime() * 1000; // uptime() has a resolution of 10 ms
-    if (exact > clock() + RETRY_MS)
-        suspendedMs = exact - now();
+    if (exact > clock() + RETRY_MS) suspendedMs = exact - now();
     return clock();
 }
 
@@ -63,16 +67,19 @@ export class Lock {
     private isLost = false;
 
     /** @internal Use {@link Grid.lock}. */
-    constructor(private readonly nodeLocks: NodeLocks, readonly ticket: bigint,
+    constructor(
+        private readonly nodeLocks: NodeLocks,
+        readonly ticket: bigint,
         /** Address of the 8-byte lock word. */
         readonly address: bigint,
         /** True if the lock is held in shared mode. */
         readonly shared: boolean,
         /** The holder's name as shown to other clients. */
-        readonly name: string) {}
+        readonly name: string,
+    ) {}
 
-    /** False if the lock was lost or released, or its lease has expired. True only means that the node confirmed it recently; use {@link Transaction.fence} to
-     *  be certain. */
+    /** False if the lock was lost or released, or its lease has expired. True only means that the node confirmed it
+     *  recently; use {@link Transaction.fence} to be certain. */
     get isHeld(): boolean {
         return this.state === "held" && exactClock() < this.nodeLocks.leaseEnd;
     }
@@ -80,12 +87,12 @@ export class Lock {
     /** Fires when the lock is known to be lost. It does not fire on release. */
     get lost(): AbortSignal {
         this.lostController ??= new AbortController();
-        if (this.isLost)
-            this.markLost();
+        if (this.isLost) this.markLost();
         return this.lostController.signal;
     }
 
-    /** A fencing token, which increases whenever the free lock is acquired. External systems can use it to reject a stale holder. */
+    /** A fencing token, which increases whenever the free lock is acquired. External systems can use it to reject a
+     *  stale holder. */
     get number(): bigint {
         return this.taken.value >> 16n;
     }
@@ -95,17 +102,18 @@ export class Lock {
         return this.taken.holder;
     }
 
-    /** @internal The bytes of the lock word that change if the lock is lost. For a shared lock, they exclude the holder count. */
+    /** @internal The bytes of the lock word that change if the lock is lost. For a shared lock, they exclude the holder
+     *  count. */
     get fenceBytes(): {address: bigint; bytes: Buffer} {
-        const word = Buffer.alloc(WORD_BYTES), skip = this.shared ? 2 : 0;
+        const word = Buffer.alloc(WORD_BYTES),
+            skip = this.shared ? 2 : 0;
         word.writeBigUInt64LE(this.taken.value);
         return {address: this.address + BigInt(skip), bytes: word.subarray(skip)};
     }
 
     /** Releases the lock, so that the next waiter gets it at once. Does not wait for the node's response. */
     release(): void {
-        if (this.state === "held")
-            this.nodeLocks.release(this);
+        if (this.state === "held") this.nodeLocks.release(this);
     }
 
     /** Calls {@link release} at the end of a `using` block. */
@@ -116,7 +124,9 @@ export class Lock {
     /** @internal */
     markLost(): void {
         this.isLost = true;
-        this.lostController?.abort(new McompError({status: "ABORTED", text: `the lock at 0x${this.address.toString(16)} is lost`}));
+        this.lostController?.abort(
+            new McompError({status: "ABORTED", text: `the lock at 0x${this.address.toString(16)} is lost`}),
+        );
     }
 }
 
@@ -128,7 +138,8 @@ export interface LockHolder {
     readonly id: bigint;
     /** Milliseconds since the lock was acquired, or since the server started if that was later. */
     readonly heldMs: bigint;
-    /** On a secured grid, the holder's identity, such as "user ana". Empty if you may not see other clients' activity. */
+    /** On a secured grid, the holder's identity, such as "user ana". Empty if you may not see other clients'
+     *  activity. */
     readonly user: string;
 }
 
@@ -151,8 +162,17 @@ export interface LockState {
 }
 
 export function decodeLockState({version, value, holders, total, waiting, unclaimed}: HoldersResult): LockState {
-    const share = value & EXCLUSIVE, all = holders.map(({name, id, heldMs, user}) => ({name, id, heldMs, user}));
-    return withJSON({version, number: value >> 16n, shared: share > 0n && share < EXCLUSIVE, holders: all, total, waiting, unclaimed});
+    const share = value & EXCLUSIVE,
+        all = holders.map(({name, id, heldMs, user}) => ({name, id, heldMs, user}));
+    return withJSON({
+        version,
+        number: value >> 16n,
+        shared: share > 0n && share < EXCLUSIVE,
+        holders: all,
+        total,
+        waiting,
+        unclaimed,
+    });
 }
 
 /** Validates a lock address and returns it. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
@@ -160,8 +180,10 @@ export function checkLockAddress(shape: Shape, lockAddress: Integer): bigint {
     const address = toBigInt(lockAddress, "the lock's address");
     checkWord(shape, address, "the lock: ");
     if (address % BigInt(WORD_BYTES) !== 0n)
-        throw new McompError({status: "INVALID_ARGUMENT",
-            text: `a lock cannot be at 0x${address.toString(16)}: its address must be a multiple of ${WORD_BYTES}`});
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: `a lock cannot be at 0x${address.toString(16)}: its address must be a multiple of ${WORD_BYTES}`,
+        });
     return address;
 }
 
@@ -190,27 +212,38 @@ class NodeLocks {
     waiterCount = 0;
     private readonly locks = new Map<bigint, Lock>(); // by ticket
     private leaseMs = LEASE_DEFAULT_MS;
-    private requestedLeaseMs = 0; // the lease last requested, or 0; every Take repeats it, in case the server has restarted
+    // the lease last requested, or 0; every Take repeats it, in case the server has restarted
+    private requestedLeaseMs = 0;
     private leaseTicket = 0n;
     private renewAt = Infinity;
     private isRenewing = false;
     private timer: NodeJS.Timeout | undefined;
     private timerAt = Infinity;
 
-    constructor(context: Context, readonly owner: Uint8Array, node: number) {
+    constructor(
+        context: Context,
+        readonly owner: Uint8Array,
+        node: number,
+    ) {
         const onConnection: Context["onConnection"] = (number, reason, address) => {
             context.onConnection(number, reason, address);
-            if (!reason)
-                this.reclaimAll();
-            else // reconnect at once, since the node releases our locks after a second; nextTick lets in-flight requests be requeued first
+            if (!reason) this.reclaimAll();
+            else
+                // reconnect at once, since the node releases our locks after a second; nextTick lets in-flight requests
+                // be requeued first
                 process.nextTick(() => this.reclaimAll());
         };
         this.conn = new Connection({...context, onConnection}, node);
     }
 
     /** Sends a request. If `isFirst` is set, it goes ahead of all queued requests. */
-    private send<K extends ResultKind>(op: Op, kind: K, onResponse: (result: Result<K>) => void, onFailure: (reason: Why, notDone: boolean) => void = () => {},
-        isFirst = false): LockPiece {
+    private send<K extends ResultKind>(
+        op: Op,
+        kind: K,
+        onResponse: (result: Result<K>) => void,
+        onFailure: (reason: Why, notDone: boolean) => void = () => {},
+        isFirst = false,
+    ): LockPiece {
         let result: Result<K> | undefined;
         const owner: PieceOwner = {
             pieceDone: () => {
@@ -220,20 +253,18 @@ class NodeLocks {
             pieceFailed: (_piece, notDone, reason) => onFailure(reason, notDone),
         };
         const request = new LockPiece(owner, op, (response) => {
-            result = response.case === kind ? response.value as Result<K> : undefined;
+            result = response.case === kind ? (response.value as Result<K>) : undefined;
             return result !== undefined;
         });
-        if (isFirst)
-            this.conn.again([request]);
-        else
-            this.conn.append(request);
+        if (isFirst) this.conn.again([request]);
+        else this.conn.append(request);
         return request;
     }
 
-    /** Extends the lease after a response. It counts from `at`, when the request was sent, so time spent waiting for a lock does not extend it. */
+    /** Extends the lease after a response. It counts from `at`, when the request was sent, so time spent waiting for a
+     *  lock does not extend it. */
     private extendLease(at: number): void {
-        if (at + this.leaseMs <= this.leaseEnd)
-            return;
+        if (at + this.leaseMs <= this.leaseEnd) return;
         this.leaseEnd = at + this.leaseMs;
         this.renewAt = at + this.leaseMs / RENEWALS;
     }
@@ -243,8 +274,7 @@ class NodeLocks {
     /** Sets the timer for the next renewal or expiry. Firing early is harmless. */
     private scheduleTimer(): void {
         const at = Math.min(this.isRenewing ? Infinity : this.renewAt, this.locks.size > 0 ? this.leaseEnd : Infinity);
-        if (this.timerAt <= at || (this.locks.size === 0 && this.waiterCount === 0))
-            return;
+        if (this.timerAt <= at || (this.locks.size === 0 && this.waiterCount === 0)) return;
         this.cancelTimer();
         this.timerAt = at;
         this.timer = callAt(now() + at - clock(), () => {
@@ -261,25 +291,26 @@ class NodeLocks {
 
     private onTimer(): void {
         const time = exactClock();
-        if (time >= this.leaseEnd)
-            [...this.locks.values()].forEach((lock) => this.markLost(lock));
-        if (time < this.renewAt || this.isRenewing)
-            return;
+        if (time >= this.leaseEnd) [...this.locks.values()].forEach((lock) => this.markLost(lock));
+        if (time < this.renewAt || this.isRenewing) return;
         const onRenewalDone = () => {
             this.isRenewing = false;
             this.scheduleTimer();
         };
         this.isRenewing = true;
-        this.send({case: "keepOwner", value: {owner: this.owner}}, "keepOwner", ({known, lost}) => {
-            if (!known)
-                this.reclaimAll();
-            for (const ticket of lost)
-                this.markLost(this.locks.get(ticket));
-            onRenewalDone();
-        }, () => {
-            this.renewAt = clock() + RETRY_MS;
-            onRenewalDone();
-        });
+        this.send(
+            {case: "keepOwner", value: {owner: this.owner}},
+            "keepOwner",
+            ({known, lost}) => {
+                if (!known) this.reclaimAll();
+                for (const ticket of lost) this.markLost(this.locks.get(ticket));
+                onRenewalDone();
+            },
+            () => {
+                this.renewAt = clock() + RETRY_MS;
+                onRenewalDone();
+            },
+        );
     }
 
     // ---- locks ----
@@ -290,32 +321,49 @@ class NodeLocks {
     }
 
     /** Sends a request to acquire the lock, and returns that request. */
-    acquire(lock: Lock, wait: boolean, leaseMs: number, onResponse: (isTaken: boolean) => void, onFailure: (reason: Why) => void): LockPiece {
+    acquire(
+        lock: Lock,
+        wait: boolean,
+        leaseMs: number,
+        onResponse: (isTaken: boolean) => void,
+        onFailure: (reason: Why) => void,
+    ): LockPiece {
         if (leaseMs) {
             this.leaseTicket = lock.ticket;
             this.requestedLeaseMs = leaseMs;
-            this.leaseMs = Math.min(this.leaseMs, leaseMs); // a longer lease applies only once the node has confirmed it
+            // a longer lease applies only once the node has confirmed it
+            this.leaseMs = Math.min(this.leaseMs, leaseMs);
         }
         const startedAt = clock();
-        const value = {...this.lockFields(lock), shared: lock.shared, name: lock.name, waitMs: wait ? WAIT_FOREVER : 0, leaseMs: this.requestedLeaseMs,
-            get waitedUs() { // evaluated on each send, so that waiters keep their order across a server restart
+        const value = {
+            ...this.lockFields(lock),
+            shared: lock.shared,
+            name: lock.name,
+            waitMs: wait ? WAIT_FOREVER : 0,
+            leaseMs: this.requestedLeaseMs,
+            get waitedUs() {
+                // evaluated on each send, so that waiters keep their order across a server restart
                 return BigInt(Math.max(0, Math.round((clock() - startedAt) * 1000)));
-            }};
-        const request = this.send({case: "take", value}, "take", (result) => {
-            if (lock.ticket >= this.leaseTicket)
-                this.leaseMs = result.leaseMs;
-            if (result.taken) {
-                lock.taken = result;
-                lock.state = "held";
-                this.locks.set(lock.ticket, lock);
-            }
-            onResponse(result.taken);
-            this.scheduleTimer();
-        }, (reason, notDone) => {
-            if (!notDone)
-                this.release(lock); // the node may have granted the lock
-            onFailure(reason);
-        });
+            },
+        };
+        const request = this.send(
+            {case: "take", value},
+            "take",
+            (result) => {
+                if (lock.ticket >= this.leaseTicket) this.leaseMs = result.leaseMs;
+                if (result.taken) {
+                    lock.taken = result;
+                    lock.state = "held";
+                    this.locks.set(lock.ticket, lock);
+                }
+                onResponse(result.taken);
+                this.scheduleTimer();
+            },
+            (reason, notDone) => {
+                if (!notDone) this.release(lock); // the node may have granted the lock
+                onFailure(reason);
+            },
+        );
         this.leaseEnd = Math.min(this.leaseEnd, clock() + this.leaseMs);
         this.renewAt = Math.min(this.renewAt, clock() + this.leaseMs / RENEWALS);
         this.scheduleTimer();
@@ -325,15 +373,21 @@ class NodeLocks {
     /** Reclaims all held locks, because the node may not know about them on this connection. */
     private reclaimAll(): void {
         for (const lock of this.locks.values()) {
-            if (lock.isReclaiming)
-                continue; // the pending request is resent on each new connection
-            const {shared, name} = lock, value = {...this.lockFields(lock), shared, name, leaseMs: this.requestedLeaseMs}, onReclaimed = (isTaken: boolean) => {
-                lock.isReclaiming = false;
-                if (!isTaken)
-                    this.markLost(lock);
-            };
+            if (lock.isReclaiming) continue; // the pending request is resent on each new connection
+            const {shared, name} = lock,
+                value = {...this.lockFields(lock), shared, name, leaseMs: this.requestedLeaseMs},
+                onReclaimed = (isTaken: boolean) => {
+                    lock.isReclaiming = false;
+                    if (!isTaken) this.markLost(lock);
+                };
             lock.isReclaiming = true;
-            this.send({case: "take", value}, "take", ({taken}) => onReclaimed(taken), () => onReclaimed(false), true);
+            this.send(
+                {case: "take", value},
+                "take",
+                ({taken}) => onReclaimed(taken),
+                () => onReclaimed(false),
+                true,
+            );
         }
     }
 
@@ -346,16 +400,14 @@ class NodeLocks {
 
     /** Marks a held lock as lost. Also releases it, in case the node still considers it ours. */
     private markLost(lock: Lock | undefined): void {
-        if (lock?.state !== "held")
-            return;
+        if (lock?.state !== "held") return;
         this.release(lock);
         lock.markLost();
     }
 
     async close(): Promise<void> {
         this.cancelTimer();
-        for (const lock of this.locks.values())
-            lock.state = "released";
+        for (const lock of this.locks.values()) lock.state = "released";
         await this.conn.close([{case: "keepOwner", value: {owner: this.owner, end: true}}]);
     }
 }
@@ -364,7 +416,12 @@ class NodeLocks {
 class AcquireCall extends Call<Lock> {
     private request: LockPiece | undefined;
 
-    constructor(context: Context, private readonly options: LockOptions, private readonly nodeLocks: NodeLocks, private readonly lock: Lock) {
+    constructor(
+        context: Context,
+        private readonly options: LockOptions,
+        private readonly nodeLocks: NodeLocks,
+        private readonly lock: Lock,
+    ) {
         super(context, options, Infinity, "lock");
     }
 
@@ -373,27 +430,44 @@ class AcquireCall extends Call<Lock> {
     }
 
     private get busyError(): Why {
-        return {status: "DEADLINE_EXCEEDED", node: this.nodeLocks.conn.node, text: `the lock at 0x${this.lock.address.toString(16)} is held by others`};
+        return {
+            status: "DEADLINE_EXCEEDED",
+            node: this.nodeLocks.conn.node,
+            text: `the lock at 0x${this.lock.address.toString(16)} is held by others`,
+        };
     }
 
     protected begin(): void {
-        const {nodeLocks, lock, options: {wait = true, leaseMs = 0}} = this;
+        const {
+            nodeLocks,
+            lock,
+            options: {wait = true, leaseMs = 0},
+        } = this;
         nodeLocks.waiterCount++;
-        this.request = nodeLocks.acquire(lock, wait, leaseMs, (isTaken) => {
-            nodeLocks.waiterCount--;
-            if (isTaken)
-                this.succeed(lock);
-            else
-                this.fail(this.busyError);
-        }, (reason) => {
-            nodeLocks.waiterCount--;
-            this.fail({...reason, node: nodeLocks.conn.node, text: `${nodeLocks.conn.title}: ${reason.text}`});
-        });
+        this.request = nodeLocks.acquire(
+            lock,
+            wait,
+            leaseMs,
+            (isTaken) => {
+                nodeLocks.waiterCount--;
+                if (isTaken) this.succeed(lock);
+                else this.fail(this.busyError);
+            },
+            (reason) => {
+                nodeLocks.waiterCount--;
+                this.fail({...reason, node: nodeLocks.conn.node, text: `${nodeLocks.conn.title}: ${reason.text}`});
+            },
+        );
     }
 
     protected onTime(): void {
-        const {conn} = this.nodeLocks, reason = conn.explainWaiting(this.request!, this.timeoutMs);
-        this.cancel(this.request!.state === "sent" ? this.busyError : {...reason, node: conn.node, text: `${conn.title}: ${reason.text}`});
+        const {conn} = this.nodeLocks,
+            reason = conn.explainWaiting(this.request!, this.timeoutMs);
+        this.cancel(
+            this.request!.state === "sent"
+                ? this.busyError
+                : {...reason, node: conn.node, text: `${conn.title}: ${reason.text}`},
+        );
     }
 
     cancel(reason: Why): void {
@@ -402,8 +476,7 @@ class AcquireCall extends Call<Lock> {
             const mayBeKnown = request.state === "sent" || request.sentBefore;
             nodeLocks.waiterCount--;
             nodeLocks.conn.abandon(request);
-            if (mayBeKnown)
-                nodeLocks.release(lock);
+            if (mayBeKnown) nodeLocks.release(lock);
         }
         this.fail(reason);
     }
@@ -419,15 +492,23 @@ export class Locks {
 
     /** Acquires a lock. Errors: McompError INVALID_ARGUMENT, and any error from the node. */
     async acquire(address: bigint, options: LockOptions): Promise<Lock> {
-        const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options, node = nodeOf(this.context, address);
+        const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options,
+            node = nodeOf(this.context, address);
         const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
         if (Buffer.byteLength(name) > NAME_BYTES_MAX)
-            throw fail(`the name of a lock's holder has ${Buffer.byteLength(name)} bytes; the maximum is ${NAME_BYTES_MAX}`);
+            throw fail(
+                `the name of a lock's holder has ${Buffer.byteLength(name)} bytes; the maximum is ${NAME_BYTES_MAX}`,
+            );
         if (leaseMs !== undefined && !(leaseMs >= LEASE_MIN_MS && leaseMs <= LEASE_MAX_MS && Number.isInteger(leaseMs)))
             throw fail(`a lease of ${leaseMs} ms: it can have ${LEASE_MIN_MS} to ${LEASE_MAX_MS}`);
         const nodeLocks = this.byNode.get(node) ?? new NodeLocks(this.context, this.owner, node);
         this.byNode.set(node, nodeLocks);
-        return new AcquireCall(this.context, options, nodeLocks, new Lock(nodeLocks, ++this.lastTicket, address, shared, name)).run();
+        return new AcquireCall(
+            this.context,
+            options,
+            nodeLocks,
+            new Lock(nodeLocks, ++this.lastTicket, address, shared, name),
+        ).run();
     }
 
     /** Releases all locks and closes their connections. */

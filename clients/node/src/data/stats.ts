@@ -3,7 +3,13 @@
 import {McompError} from "../base/errors.js";
 import {forJSON, withJSON} from "../base/json.js";
 import {checkRange, type Integer, nodeOf, type Shape, toBigInt} from "../base/split.js";
-import type {DiagnoseResult, ListTransactionsResult, MapResult, PeerState as PeerMessage, StatsResult} from "../gen/mcomp_pb.js";
+import type {
+    DiagnoseResult,
+    ListTransactionsResult,
+    MapResult,
+    PeerState as PeerMessage,
+    StatsResult,
+} from "../gen/mcomp_pb.js";
 
 /** A message's fields, without the metadata that the protobuf library adds. */
 export type Fields<Message> = Omit<Message, "$typeName" | "$unknown">;
@@ -11,7 +17,11 @@ export type Fields<Message> = Omit<Message, "$typeName" | "$unknown">;
 const PAGE = 4096n;
 const CELLS_MAX = 65536n;
 
-export function fieldsOf<Message extends {$typeName: string; $unknown?: unknown}>({$typeName: _name, $unknown: _rest, ...fields}: Message): Fields<Message> {
+export function fieldsOf<Message extends {$typeName: string; $unknown?: unknown}>({
+    $typeName: _name,
+    $unknown: _rest,
+    ...fields
+}: Message): Fields<Message> {
     return withJSON(fields);
 }
 
@@ -46,7 +56,9 @@ interface MapRequest {
 
 /** Validates the arguments of a map request as the node would. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
 export function checkMapRequest(shape: Shape, address: Integer, length: Integer, cellBytes: Integer): MapRequest {
-    const from = toBigInt(address, "address"), bytes = toBigInt(length, "length"), cell = toBigInt(cellBytes, "cellBytes");
+    const from = toBigInt(address, "address"),
+        bytes = toBigInt(length, "length"),
+        cell = toBigInt(cellBytes, "cellBytes");
     const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
     if ([from, bytes, cell].some((value) => value % PAGE !== 0n) || bytes <= 0n || cell <= 0n)
         throw fail(`address, length and cellBytes must be multiples of ${PAGE}, and the last two greater than 0`);
@@ -59,10 +71,17 @@ export function checkMapRequest(shape: Shape, address: Integer, length: Integer,
 }
 
 /** Converts a map response. Returns undefined unless it has exactly `count` cells. */
-export function decodeWriteMap({writes, lastWriteS, pagesWritten, pagesChanged, nowS}: MapResult, count: number): WriteMap | undefined {
-    if ([writes, lastWriteS, pagesWritten, pagesChanged].some((list) => list.length !== count))
-        return undefined;
-    const cells = writes.map((each, i) => ({writes: each, lastWriteS: lastWriteS[i]!, pagesWritten: pagesWritten[i]!, pagesChanged: pagesChanged[i]!}));
+export function decodeWriteMap(
+    {writes, lastWriteS, pagesWritten, pagesChanged, nowS}: MapResult,
+    count: number,
+): WriteMap | undefined {
+    if ([writes, lastWriteS, pagesWritten, pagesChanged].some((list) => list.length !== count)) return undefined;
+    const cells = writes.map((each, i) => ({
+        writes: each,
+        lastWriteS: lastWriteS[i]!,
+        pagesWritten: pagesWritten[i]!,
+        pagesChanged: pagesChanged[i]!,
+    }));
     return withJSON({cells, nowS});
 }
 
@@ -77,7 +96,10 @@ export interface LatencyBucket {
 /** A histogram of request latencies. */
 export class Latency {
     /** `sumNs` is the total latency. `buckets` is sorted by `belowNs` and has no empty bucket. */
-    constructor(readonly sumNs = 0n, readonly buckets: readonly LatencyBucket[] = []) {}
+    constructor(
+        readonly sumNs = 0n,
+        readonly buckets: readonly LatencyBucket[] = [],
+    ) {}
 
     toJSON(): unknown {
         return forJSON({...this});
@@ -93,7 +115,8 @@ export class Latency {
         return this.combine(other, 1n);
     }
 
-    /** Returns the difference from an earlier reading of the same histogram. If the server has restarted in between, returns this histogram unchanged. */
+    /** Returns the difference from an earlier reading of the same histogram. If the server has restarted in between,
+     *  returns this histogram unchanged. */
     since(before: Latency): Latency {
         const difference = this.combine(before, -1n);
         return difference.buckets.some(({count}) => count < 0n) ? this : difference;
@@ -101,17 +124,20 @@ export class Latency {
 
     private combine(other: Latency, sign: bigint): Latency {
         const counts = new Map(this.buckets.map(({belowNs, count}) => [belowNs, count]));
-        for (const {belowNs, count} of other.buckets)
-            counts.set(belowNs, (counts.get(belowNs) ?? 0n) + sign * count);
+        for (const {belowNs, count} of other.buckets) counts.set(belowNs, (counts.get(belowNs) ?? 0n) + sign * count);
         const buckets = [...counts].map(([belowNs, count]) => ({belowNs, count})).filter(({count}) => count !== 0n);
-        return new Latency(this.sumNs + sign * other.sumNs, buckets.sort((a, b) => (a.belowNs < b.belowNs ? -1 : 1)));
+        return new Latency(
+            this.sumNs + sign * other.sumNs,
+            buckets.sort((a, b) => (a.belowNs < b.belowNs ? -1 : 1)),
+        );
     }
 
-    /** Returns the latency percentile in nanoseconds, overestimated by at most an eighth. Returns 0n if the histogram is empty. */
+    /** Returns the latency percentile in nanoseconds, overestimated by at most an eighth. Returns 0n if the histogram
+     *  is empty. */
     percentile(percent: number): bigint {
         const rank = Number(this.count) * (percent / 100) * (1 - 1e-12);
         let seen = 0n;
-        return this.buckets.find(({count}) => Number(seen += count) >= rank)?.belowNs ?? 0n;
+        return this.buckets.find(({count}) => Number((seen += count)) >= rank)?.belowNs ?? 0n;
     }
 }
 
@@ -125,18 +151,33 @@ export interface OperationStats {
     readonly errors: bigint;
     /** Bytes transferred by successful requests. */
     readonly bytes: bigint;
-    /** Time from receiving a request until its response was written to the socket, or until it was ready if a worker thread produced it. */
+    /** Time from receiving a request until its response was written to the socket, or until it was ready if a worker
+     *  thread produced it. */
     readonly latency: Latency;
 }
 
 /** Converts a stats response. Returns undefined if it is malformed. */
 export function decodeStats({operations}: StatsResult): OperationStats[] | undefined {
     const isAscending = (list: readonly bigint[]) => list.every((value, i) => i === 0 || value > list[i - 1]!);
-    if (!operations.every(({latencyBelowNs, latencyCount}) => latencyBelowNs.length === latencyCount.length && isAscending(latencyBelowNs)))
+    if (
+        !operations.every(
+            ({latencyBelowNs, latencyCount}) =>
+                latencyBelowNs.length === latencyCount.length && isAscending(latencyBelowNs),
+        )
+    )
         return undefined;
-    return operations.map(({operation, count, latencySumNs, latencyBelowNs, latencyCount}) => withJSON({operation, count: count?.count ?? 0n,
-        errors: count?.errors ?? 0n, bytes: count?.bytes ?? 0n,
-        latency: new Latency(latencySumNs, latencyBelowNs.map((belowNs, i) => ({belowNs, count: latencyCount[i]!})))}));
+    return operations.map(({operation, count, latencySumNs, latencyBelowNs, latencyCount}) =>
+        withJSON({
+            operation,
+            count: count?.count ?? 0n,
+            errors: count?.errors ?? 0n,
+            bytes: count?.bytes ?? 0n,
+            latency: new Latency(
+                latencySumNs,
+                latencyBelowNs.map((belowNs, i) => ({belowNs, count: latencyCount[i]!})),
+            ),
+        }),
+    );
 }
 
 // ---- diagnostics ----

@@ -32,11 +32,12 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     async get<Value>(key: string): Promise<Value | undefined> {
-        return await (await this.dictionary).get(this.toKey(key)) as Value | undefined;
+        return (await (await this.dictionary).get(this.toKey(key))) as Value | undefined;
     }
 
     async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
-        const stored = keys.map((key) => this.toKey(key)), found = await (await this.dictionary).getMany(stored);
+        const stored = keys.map((key) => this.toKey(key)),
+            found = await (await this.dictionary).getMany(stored);
         return stored.map((key) => found.get(key) as Value | undefined);
     }
 
@@ -50,8 +51,10 @@ export class KeyvMcomp extends EventEmitter {
 
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Keyv declares the result as void, but returns it to its caller as boolean[]
     async setMany(entries: {key: string; value: unknown; ttl?: number | undefined}[]): Promise<any> {
-        const dictionary = await this.dictionary, byTtl = new Map<number | undefined, Map<string, unknown>>();
-        for (const {key, value, ttl} of new Map(entries.map((entry) => [entry.key, entry])).values()) // the last entry of a key wins
+        const dictionary = await this.dictionary,
+            byTtl = new Map<number | undefined, Map<string, unknown>>();
+        // the last entry of a key wins
+        for (const {key, value, ttl} of new Map(entries.map((entry) => [entry.key, entry])).values())
             byTtl.set(ttl, (byTtl.get(ttl) ?? new Map<string, unknown>()).set(this.toKey(key), value));
         await Promise.all([...byTtl].map(([ttl, batch]) => dictionary.setMany(batch, {expireMs: toExpireMs(ttl)})));
         return entries.map(() => true);
@@ -64,17 +67,17 @@ export class KeyvMcomp extends EventEmitter {
     /** Returns true if all keys existed, as Keyv does for its own store. */
     async deleteMany(keys: string[]): Promise<boolean> {
         const stored = new Set(keys.map((key) => this.toKey(key)));
-        return await (await this.dictionary).deleteMany(stored) === stored.size;
+        return (await (await this.dictionary).deleteMany(stored)) === stored.size;
     }
 
     /** Removes the entries of the namespace. Without a namespace, clears the whole dictionary. */
     async clear(): Promise<void> {
-        const dictionary = await this.dictionary, prefix = prefixOf(this.namespace), keys: string[] = [];
-        if (!prefix)
-            return await dictionary.clear();
+        const dictionary = await this.dictionary,
+            prefix = prefixOf(this.namespace),
+            keys: string[] = [];
+        if (!prefix) return await dictionary.clear();
         for await (const key of dictionary.keys({prefix})) {
-            if (keys.push(key) === CLEAR_KEYS)
-                await dictionary.deleteMany(keys.splice(0));
+            if (keys.push(key) === CLEAR_KEYS) await dictionary.deleteMany(keys.splice(0));
         }
         await dictionary.deleteMany(keys);
     }

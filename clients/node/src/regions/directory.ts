@@ -5,19 +5,37 @@ import {fail} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
 import {editDistance} from "../base/suggest.js";
 
-export const PAGE = 4096n, HEADER_BYTES = 40, ENTRY_BYTES = 256, ID_BYTES = 12;
-const MAGIC = "mcompdir", FORMAT = 1, SLOTS_MAX = 1008, DIMENSIONS_MAX = 8;
+export const PAGE = 4096n,
+    HEADER_BYTES = 40,
+    ENTRY_BYTES = 256,
+    ID_BYTES = 12;
+const MAGIC = "mcompdir",
+    FORMAT = 1,
+    SLOTS_MAX = 1008,
+    DIMENSIONS_MAX = 8;
 const SLOTS_RESERVED = 16; // slots at the end of a full-size directory that only the servers' migrations use
 /** Name of the region that extended entries point to in the fields that older clients read. */
-export const PLACEHOLDER = "mcomp/placeholder", PLACEHOLDER_BYTES = 64;
+export const PLACEHOLDER = "mcomp/placeholder",
+    PLACEHOLDER_BYTES = 64;
 /** Offsets of the fields that an extended entry stores elsewhere. */
-export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72}, EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
+export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72},
+    EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
 const HASHES_AT = 248;
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,63}$/;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
 
-export enum State { FREE = 0, IN_USE = 1, DROPPED = 2 }
-export enum Flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8, SUSPECT = 16 }
+export enum State {
+    FREE = 0,
+    IN_USE = 1,
+    DROPPED = 2,
+}
+export enum Flag {
+    IN_PLACE = 1,
+    ONE_NODE = 2,
+    PROTECTED = 4,
+    EXTENDED = 8,
+    SUSPECT = 16,
+}
 
 /** Describes a region: a named range of the grid. */
 export interface RegionInfo {
@@ -26,7 +44,8 @@ export interface RegionInfo {
     readonly address: bigint;
     /** Length in bytes. */
     readonly length: bigint;
-    /** Element type of the array in the region, in NumPy notation such as "<f8". Empty if the region is not an array. */
+    /** Element type of the array in the region, in NumPy notation such as "<f8". Empty if the region is not an
+     *  array. */
     readonly type: string;
     /** Length of each dimension of the array. */
     readonly shape: readonly bigint[];
@@ -66,7 +85,8 @@ export interface Span {
     readonly to: bigint;
 }
 
-/** Returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole directory. */
+/** Returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole
+ *  directory. */
 export function storedName(name: string): string {
     return name.replaceAll(":", ".-");
 }
@@ -84,27 +104,50 @@ export function isValidName(name: string): boolean {
 /** Throws INVALID_ARGUMENT unless the name is valid. */
 export function validateName(name: string): void {
     if (!isValidName(name))
-        throw fail("INVALID_ARGUMENT", `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning `
-            + "with a letter; a colon counts as two");
+        throw fail(
+            "INVALID_ARGUMENT",
+            `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning ` +
+                "with a letter; a colon counts as two",
+        );
 }
 
 /** Returns the size in bytes of one element of a NumPy type, or 0 if the type is invalid. */
 export function typeBytes(type: string): bigint {
-    const match = type.length <= 24 ? TYPE.exec(type) : null, bytes = BigInt(match?.[1] ?? match?.[2] ?? match?.[3] ?? 0);
+    const match = type.length <= 24 ? TYPE.exec(type) : null,
+        bytes = BigInt(match?.[1] ?? match?.[2] ?? match?.[3] ?? 0);
     return bytes >= 1n << 31n ? 0n : match?.[2] === undefined ? bytes : 4n * bytes;
 }
 
 /** NumPy's aliases for numeric types on 64-bit Linux. */
-const TYPE_ALIASES = new Map(Object.entries({
-    b1: "? bool", i1: "b byte int8", u1: "B ubyte uint8", i2: "h short int16", u2: "H ushort uint16", i4: "i intc int32", u4: "I uintc uint32",
-    i8: "l q p int long longlong intp int64", u8: "L Q P uint ulong ulonglong uintp uint64", f2: "e half float16", f4: "f single float32",
-    f8: "d double float float64", f16: "g longdouble float128", c8: "F csingle complex64", c16: "D cdouble complex complex128", c32: "G clongdouble complex256",
-}).flatMap(([code, names]) => [code, ...names.split(" ")].map((name) => [name, code])));
+const TYPE_ALIASES = new Map(
+    Object.entries({
+        b1: "? bool",
+        i1: "b byte int8",
+        u1: "B ubyte uint8",
+        i2: "h short int16",
+        u2: "H ushort uint16",
+        i4: "i intc int32",
+        u4: "I uintc uint32",
+        i8: "l q p int long longlong intp int64",
+        u8: "L Q P uint ulong ulonglong uintp uint64",
+        f2: "e half float16",
+        f4: "f single float32",
+        f8: "d double float float64",
+        f16: "g longdouble float128",
+        c8: "F csingle complex64",
+        c16: "D cdouble complex complex128",
+        c32: "G clongdouble complex256",
+    }).flatMap(([code, names]) => [code, ...names.split(" ")].map((name) => [name, code])),
+);
 
-/** Converts a NumPy alias such as "f8", "float64" or "double" to its canonical form, "<f8". Returns other strings unchanged. */
+/** Converts a NumPy alias such as "f8", "float64" or "double" to its canonical form, "<f8". Returns other strings
+ *  unchanged. */
 export function canonicalType(name: string): string {
-    const [, order, rest = ""] = /^([<>=|]?)(.*)$/.exec(name) ?? [], time = /^(?:(datetime64|M8)|timedelta64|m8)(.*)$/.exec(rest);
-    const code = TYPE_ALIASES.get(rest) ?? (time ? `${time[1] ? "M8" : "m8"}${time[2]}` : /^[SUV]/.test(rest) ? rest : undefined);
+    const [, order, rest = ""] = /^([<>=|]?)(.*)$/.exec(name) ?? [],
+        time = /^(?:(datetime64|M8)|timedelta64|m8)(.*)$/.exec(rest);
+    const code =
+        TYPE_ALIASES.get(rest) ??
+        (time ? `${time[1] ? "M8" : "m8"}${time[2]}` : /^[SUV]/.test(rest) ? rest : undefined);
     const found = code && `${/^([biu]1$|[SV])/.test(code) ? "|" : order === ">" ? ">" : "<"}${code}`;
     return !typeBytes(name) && found && typeBytes(found) ? found : name;
 }
@@ -138,15 +181,24 @@ export function hasEntry(entries: readonly Entry[], entry: Entry): boolean {
 
 export function encodeEntry(entry: Entry): Buffer {
     const out = Buffer.alloc(ENTRY_BYTES);
-    if (entry.state === State.FREE)
-        return out;
+    if (entry.state === State.FREE) return out;
     out.writeBigUInt64LE(entry.id, 0);
     out.writeUInt32LE(entry.state, 8);
-    const {placeholder, hashes} = entry, isExtended = placeholder !== undefined, at = fieldsOf(entry);
-    out.writeUInt32LE((entry.inPlace ? Flag.IN_PLACE : 0) | (entry.oneNode ? Flag.ONE_NODE : 0) | (entry.isProtected ? Flag.PROTECTED : 0)
-        | (isExtended ? Flag.EXTENDED : 0) | (entry.isSuspect ? Flag.SUSPECT : 0), 12);
+    const {placeholder, hashes} = entry,
+        isExtended = placeholder !== undefined,
+        at = fieldsOf(entry);
+    out.writeUInt32LE(
+        (entry.inPlace ? Flag.IN_PLACE : 0) |
+            (entry.oneNode ? Flag.ONE_NODE : 0) |
+            (entry.isProtected ? Flag.PROTECTED : 0) |
+            (isExtended ? Flag.EXTENDED : 0) |
+            (entry.isSuspect ? Flag.SUSPECT : 0),
+        12,
+    );
     // in an extended entry, older clients see one byte of the placeholder
-    [placeholder ?? 0n, 1n, entry.alignment, entry.createdNs].forEach((value, i) => out.writeBigUInt64LE(value, 16 + 8 * i));
+    [placeholder ?? 0n, 1n, entry.alignment, entry.createdNs].forEach((value, i) =>
+        out.writeBigUInt64LE(value, 16 + 8 * i),
+    );
     out.writeBigUInt64LE(entry.address, at.address);
     out.writeBigUInt64LE(entry.length, at.length);
     out.write(entry.type, at.type, "latin1");
@@ -166,7 +218,8 @@ export interface Patch {
 
 /** Returns the number of slots for a new directory. */
 function defaultSlotCount(segmentSize: bigint): number {
-    const maxPages = BigInt(SLOTS_MAX * ENTRY_BYTES) / PAGE + 1n, preferred = segmentSize / 16n / PAGE;
+    const maxPages = BigInt(SLOTS_MAX * ENTRY_BYTES) / PAGE + 1n,
+        preferred = segmentSize / 16n / PAGE;
     const pages = preferred < 2n ? 2n : preferred > maxPages ? maxPages : preferred;
     return Number((pages - 1n) * PAGE) / ENTRY_BYTES;
 }
@@ -179,21 +232,35 @@ export class Directory {
     /** Bytes of the added nodes on which regions may be placed. */
     addedBytes = 0n;
 
-    constructor(readonly size: bigint, readonly segmentSize: bigint, readonly slots: number, readonly used = 0, readonly generation = 1n,
-                readonly nextId = 1n) {
+    constructor(
+        readonly size: bigint,
+        readonly segmentSize: bigint,
+        readonly slots: number,
+        readonly used = 0,
+        readonly generation = 1n,
+        readonly nextId = 1n,
+    ) {
         this.top = size - PAGE;
     }
 
-    /** Parses a header. Errors: McompError NOT_FOUND if the grid has no directory; FAILED_PRECONDITION if its format is newer; DATA_LOSS. */
+    /** Parses a header. Errors: McompError NOT_FOUND if the grid has no directory; FAILED_PRECONDITION if its format is
+     *  newer; DATA_LOSS. */
     static fromHeader(size: bigint, segmentSize: bigint, header: Buffer): Directory {
-        if (header.toString("latin1", 0, 8) !== MAGIC)
-            throw fail("NOT_FOUND", "the grid has no regions yet");
+        if (header.toString("latin1", 0, 8) !== MAGIC) throw fail("NOT_FOUND", "the grid has no regions yet");
         if (header.readUInt32LE(8) !== FORMAT)
-            throw fail("FAILED_PRECONDITION", `the grid's region directory has format ${header.readUInt32LE(8)}, and this package knows only format `
-                + `${FORMAT}: update it`);
-        const slots = header.readUInt32LE(12), used = header.readUInt32LE(32), nextId = header.readBigUInt64LE(24);
+            throw fail(
+                "FAILED_PRECONDITION",
+                `the grid's region directory has format ${header.readUInt32LE(8)}, and this package knows only format ` +
+                    `${FORMAT}: update it`,
+            );
+        const slots = header.readUInt32LE(12),
+            used = header.readUInt32LE(32),
+            nextId = header.readBigUInt64LE(24);
         if (slots === 0 || used > slots || nextId === 0n || BigInt(slots * ENTRY_BYTES) + PAGE > segmentSize)
-            throw fail("DATA_LOSS", "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid");
+            throw fail(
+                "DATA_LOSS",
+                "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid",
+            );
         return new Directory(size, segmentSize, slots, used, header.readBigUInt64LE(16), nextId);
     }
 
@@ -201,27 +268,37 @@ export class Directory {
     static create(size: bigint, segmentSize: bigint): Directory {
         const slots = defaultSlotCount(segmentSize);
         if (segmentSize < BigInt(slots * ENTRY_BYTES) + PAGE)
-            throw fail("FAILED_PRECONDITION", "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more");
+            throw fail(
+                "FAILED_PRECONDITION",
+                "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more",
+            );
         return new Directory(size, segmentSize, slots);
     }
 
-    /** Returns the patches that move the directory to the end of a grid of a different shape, for restoring a snapshot into that grid. Errors: McompError
-     *  FAILED_PRECONDITION if the directory does not fit. */
+    /** Returns the patches that move the directory to the end of a grid of a different shape, for restoring a snapshot
+     *  into that grid. Errors: McompError FAILED_PRECONDITION if the directory does not fit. */
     relocationPatches(size: bigint, segmentSize: bigint): Patch[] {
-        const {used, generation, nextId, start, entries} = this, defaultSlots = defaultSlotCount(segmentSize);
+        const {used, generation, nextId, start, entries} = this,
+            defaultSlots = defaultSlotCount(segmentSize);
         const fit = Number((segmentSize - PAGE) / BigInt(ENTRY_BYTES));
-        const isFree = new Directory(size, segmentSize, defaultSlots).start >= start; // no region can overlap a directory of the default size
+        // no region can overlap a directory of the default size
+        const isFree = new Directory(size, segmentSize, defaultSlots).start >= start;
         const slots = Math.min(isFree ? Math.max(defaultSlots, this.slots) : this.slots, fit);
         if (slots < used)
-            throw fail("FAILED_PRECONDITION", `the region directory has ${used} entries, and a node of this grid has space for only ${slots}`);
-        if (size === this.size && slots === this.slots)
-            return [];
-        const moved = new Directory(size, segmentSize, slots, used, generation + 1n, nextId), data = Buffer.alloc(Number(size - moved.start));
-        for (const entry of entries)
-            encodeEntry(entry).copy(data, Number(moved.addressOf(entry.slot) - moved.start));
+            throw fail(
+                "FAILED_PRECONDITION",
+                `the region directory has ${used} entries, and a node of this grid has space for only ${slots}`,
+            );
+        if (size === this.size && slots === this.slots) return [];
+        const moved = new Directory(size, segmentSize, slots, used, generation + 1n, nextId),
+            data = Buffer.alloc(Number(size - moved.start));
+        for (const entry of entries) encodeEntry(entry).copy(data, Number(moved.addressOf(entry.slot) - moved.start));
         moved.header().copy(data, Number(moved.top - moved.start));
         const end = moved.start < this.size ? moved.start : this.size;
-        return [{address: start, data: Buffer.alloc(Number(end - start))}, {address: moved.start, data}];
+        return [
+            {address: start, data: Buffer.alloc(Number(end - start))},
+            {address: moved.start, data},
+        ];
     }
 
     header(): Buffer {
@@ -238,21 +315,29 @@ export class Directory {
     /** Returns the header as it will be once these entries are stored. */
     headerWith(entries: readonly Entry[]): Buffer {
         const nextId = entries.reduce((next, {id}) => (id < next ? next : id + 1n), this.nextId);
-        return new Directory(this.size, this.segmentSize, this.slots, Math.max(this.used, ...entries.map(({slot}) => slot + 1)), this.generation + 1n,
-            nextId).header();
+        return new Directory(
+            this.size,
+            this.segmentSize,
+            this.slots,
+            Math.max(this.used, ...entries.map(({slot}) => slot + 1)),
+            this.generation + 1n,
+            nextId,
+        ).header();
     }
 
     /** The directory's lowest address. All regions on the initial nodes are below it. */
     get start(): bigint {
-        return (this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE * PAGE;
+        return ((this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE) * PAGE;
     }
 
-    /** Returns the address up to which a region that starts at `address` may extend. The end of the last added node stays free, because the directory moves
-     *  there when the data is restored into a grid that starts with all these nodes. */
+    /** Returns the address up to which a region that starts at `address` may extend. The end of the last added node
+     *  stays free, because the directory moves there when the data is restored into a grid that starts with all these
+     *  nodes. */
     limitAt(address: bigint): bigint {
-        if (address < this.size)
-            return this.start;
-        return this.addedBytes > 0n ? this.size + this.addedBytes - PAGE - BigInt(defaultSlotCount(this.segmentSize) * ENTRY_BYTES) : this.size;
+        if (address < this.size) return this.start;
+        return this.addedBytes > 0n
+            ? this.size + this.addedBytes - PAGE - BigInt(defaultSlotCount(this.segmentSize) * ENTRY_BYTES)
+            : this.size;
     }
 
     addressOf(slot: number): bigint {
@@ -263,9 +348,9 @@ export class Directory {
     decode(data: Buffer): this {
         this.entries = [];
         for (let slot = 0; slot < this.used; slot++) {
-            const at = data.length - (slot + 1) * ENTRY_BYTES, entry = this.decodeEntry(slot, data.subarray(at, at + ENTRY_BYTES));
-            if (entry)
-                this.entries.push(entry);
+            const at = data.length - (slot + 1) * ENTRY_BYTES,
+                entry = this.decodeEntry(slot, data.subarray(at, at + ENTRY_BYTES));
+            if (entry) this.entries.push(entry);
         }
         this.entries.sort((a, b) => (a.address < b.address ? -1 : 1));
         return this;
@@ -273,33 +358,71 @@ export class Directory {
 
     /** Decodes one slot, or returns undefined if it is free. Errors: McompError DATA_LOSS. */
     decodeEntry(slot: number, data: Buffer): Entry | undefined {
-        const id = data.readBigUInt64LE(0), state = data.readUInt32LE(8), flags = data.readUInt32LE(12);
-        if (id === 0n && state === State.FREE)
-            return undefined;
-        const isProtected = (flags & Flag.PROTECTED) !== 0, placeholder = flags & Flag.EXTENDED ? data.readBigUInt64LE(PLAIN_FIELDS.address) : undefined;
-        const at = placeholder === undefined ? PLAIN_FIELDS : EXTENDED_FIELDS, dimensions = data.readUInt32LE(at.dimensions);
-        const first = data.readUInt32LE(HASHES_AT), last = data.readUInt32LE(HASHES_AT + 4);
+        const id = data.readBigUInt64LE(0),
+            state = data.readUInt32LE(8),
+            flags = data.readUInt32LE(12);
+        if (id === 0n && state === State.FREE) return undefined;
+        const isProtected = (flags & Flag.PROTECTED) !== 0,
+            placeholder = flags & Flag.EXTENDED ? data.readBigUInt64LE(PLAIN_FIELDS.address) : undefined;
+        const at = placeholder === undefined ? PLAIN_FIELDS : EXTENDED_FIELDS,
+            dimensions = data.readUInt32LE(at.dimensions);
+        const first = data.readUInt32LE(HASHES_AT),
+            last = data.readUInt32LE(HASHES_AT + 4);
         const hashes = isProtected && first + last > 0 ? {first, last} : undefined;
         const text = (from: number, to: number) => data.toString("latin1", from, to).replace(/\0+$/, "");
-        const shape = Array.from({length: Math.min(dimensions, DIMENSIONS_MAX)}, (_, i) => data.readBigUInt64LE(144 + 8 * i));
-        const stored = text(80, 144), isSuspect = (flags & Flag.SUSPECT) !== 0;
-        const entry: Entry = {slot, state, id, name: shownName(stored), type: text(at.type, at.type + 24), shape, address: data.readBigUInt64LE(at.address),
-            length: data.readBigUInt64LE(at.length), alignment: data.readBigUInt64LE(32), createdNs: data.readBigUInt64LE(40),
-            inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0, isProtected, isSuspect, hashes, placeholder};
-        const isPlaced = placeholder === undefined ? endOf(entry) <= this.start
-            : isProtected && placeholder < this.start && entry.address >= this.size && endOf(entry) <= BigInt(NODES_MAX) * this.segmentSize;
-        if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !NAME.test(stored) || dimensions > DIMENSIONS_MAX || entry.length === 0n
-            || !isPlaced || (hashes && first >= last) || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
+        const shape = Array.from({length: Math.min(dimensions, DIMENSIONS_MAX)}, (_, i) =>
+            data.readBigUInt64LE(144 + 8 * i),
+        );
+        const stored = text(80, 144),
+            isSuspect = (flags & Flag.SUSPECT) !== 0;
+        const entry: Entry = {
+            slot,
+            state,
+            id,
+            name: shownName(stored),
+            type: text(at.type, at.type + 24),
+            shape,
+            address: data.readBigUInt64LE(at.address),
+            length: data.readBigUInt64LE(at.length),
+            alignment: data.readBigUInt64LE(32),
+            createdNs: data.readBigUInt64LE(40),
+            inPlace: (flags & Flag.IN_PLACE) !== 0,
+            oneNode: (flags & Flag.ONE_NODE) !== 0,
+            isProtected,
+            isSuspect,
+            hashes,
+            placeholder,
+        };
+        const isPlaced =
+            placeholder === undefined
+                ? endOf(entry) <= this.start
+                : isProtected &&
+                  placeholder < this.start &&
+                  entry.address >= this.size &&
+                  endOf(entry) <= BigInt(NODES_MAX) * this.segmentSize;
+        if (
+            id === 0n ||
+            (state !== State.IN_USE && state !== State.DROPPED) ||
+            !NAME.test(stored) ||
+            dimensions > DIMENSIONS_MAX ||
+            entry.length === 0n ||
+            !isPlaced ||
+            (hashes && first >= last) ||
+            (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0)
+        )
             throw fail("DATA_LOSS", `entry ${slot} of the region directory is damaged: a program wrote over it`);
         return entry;
     }
 
-    /** Returns the entry with this name, in either spelling. Errors: McompError NOT_FOUND, which suggests the closest name. */
+    /** Returns the entry with this name, in either spelling. Errors: McompError NOT_FOUND, which suggests the closest
+     *  name. */
     find(name: string): Entry {
-        const named = this.entries.filter((entry) => entry.state === State.IN_USE), found = named.find((entry) => entry.name === shownName(name));
-        if (found)
-            return found;
-        const [nearest] = named.map((entry) => ({name: entry.name, far: editDistance(name, entry.name)})).sort((a, b) => a.far - b.far);
+        const named = this.entries.filter((entry) => entry.state === State.IN_USE),
+            found = named.find((entry) => entry.name === shownName(name));
+        if (found) return found;
+        const [nearest] = named
+            .map((entry) => ({name: entry.name, far: editDistance(name, entry.name)}))
+            .sort((a, b) => a.far - b.far);
         const hint = nearest && nearest.far <= name.length / 3 + 1 ? `: did you mean ${nearest.name}?` : "";
         throw fail("NOT_FOUND", `there is no region ${JSON.stringify(name)}${hint}`);
     }
@@ -308,16 +431,18 @@ export class Directory {
     findFreeSlot(): number | undefined {
         const taken = new Set(this.entries.map((entry) => entry.slot));
         for (let slot = 0; slot < (this.slots < SLOTS_MAX ? this.slots : this.slots - SLOTS_RESERVED); slot++) {
-            if (!taken.has(slot))
-                return slot;
+            if (!taken.has(slot)) return slot;
         }
         return undefined;
     }
 
     /** Returns the number of unallocated bytes on the node whose segment starts at `from`. */
     freeBytes(from: bigint): bigint {
-        const limit = this.limitAt(from), to = from + this.segmentSize < limit ? from + this.segmentSize : limit;
-        const taken = this.entries.map((entry) => (endOf(entry) < to ? endOf(entry) : to) - (entry.address > from ? entry.address : from));
+        const limit = this.limitAt(from),
+            to = from + this.segmentSize < limit ? from + this.segmentSize : limit;
+        const taken = this.entries.map(
+            (entry) => (endOf(entry) < to ? endOf(entry) : to) - (entry.address > from ? entry.address : from),
+        );
         return taken.reduce((left, bytes) => left - (bytes > 0n ? bytes : 0n), to - from);
     }
 
@@ -326,28 +451,33 @@ export class Directory {
         return this.entries.find((entry) => entry.address < to && endOf(entry) > from);
     }
 
-    /** Finds an address for a new region: on the initial nodes if possible, and within one node if possible. `used` lists unnamed ranges that contain
-     *  data. */
-    findSpace(length: bigint, alignment: bigint, node: number | undefined, used: readonly Span[] = []): bigint | undefined {
-        const taken = [...this.entries.map((entry) => ({from: entry.address, to: endOf(entry)})), ...used].sort((a, b) => (a.from < b.from ? -1 : 1));
-        const k = this.segmentSize, ranges: Span[] = [];
+    /** Finds an address for a new region: on the initial nodes if possible, and within one node if possible. `used`
+     *  lists unnamed ranges that contain data. */
+    findSpace(
+        length: bigint,
+        alignment: bigint,
+        node: number | undefined,
+        used: readonly Span[] = [],
+    ): bigint | undefined {
+        const taken = [...this.entries.map((entry) => ({from: entry.address, to: endOf(entry)})), ...used].sort(
+            (a, b) => (a.from < b.from ? -1 : 1),
+        );
+        const k = this.segmentSize,
+            ranges: Span[] = [];
         for (const start of [0n, this.size]) {
             const limit = this.limitAt(start);
             for (let from = start; from < limit; from += k) {
                 if (node === undefined || BigInt(node) === from / k)
                     ranges.push({from, to: from + k < limit ? from + k : limit});
             }
-            if (node === undefined)
-                ranges.push({from: start, to: limit});
+            if (node === undefined) ranges.push({from: start, to: limit});
         }
         for (const {from, to} of ranges) {
             let at = roundUp(from, alignment);
             for (const span of taken) {
-                if (span.from < at + length && span.to > at)
-                    at = roundUp(span.to, alignment);
+                if (span.from < at + length && span.to > at) at = roundUp(span.to, alignment);
             }
-            if (at + length <= to)
-                return at;
+            if (at + length <= to) return at;
         }
         return undefined;
     }

@@ -11,22 +11,46 @@ import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
 import type {Grid, SwapResult} from "../grid.js";
 import type {CommitOptions} from "../txn/run.js";
-import {Directory, encodeEntry, type Entry, ENTRY_BYTES, EXTENDED_FIELDS, fieldsOf, HEADER_BYTES, PAGE, type RegionInfo, slotAddress} from "./directory.js";
+import {
+    Directory,
+    encodeEntry,
+    type Entry,
+    ENTRY_BYTES,
+    EXTENDED_FIELDS,
+    fieldsOf,
+    HEADER_BYTES,
+    PAGE,
+    type RegionInfo,
+    slotAddress,
+} from "./directory.js";
 
 export function infoOf(entry: Entry): RegionInfo {
-    const {slot: _slot, state: _state, isProtected: _isProtected, isSuspect: _isSuspect, hashes: _hashes, placeholder: _placeholder, ...info} = entry;
+    const {
+        slot: _slot,
+        state: _state,
+        isProtected: _isProtected,
+        isSuspect: _isSuspect,
+        hashes: _hashes,
+        placeholder: _placeholder,
+        ...info
+    } = entry;
     return withJSON(info);
 }
 
 const NAME_RANGE = [80, 144] as const;
 
-/** Returns the byte ranges [from, to) of a directory entry that identify a region, together with its name: id, state, flags, address and creation time. */
+/** Returns the byte ranges [from, to) of a directory entry that identify a region, together with its name: id, state,
+ *  flags, address and creation time. */
 function identityRanges({placeholder}: Entry): (readonly [number, number])[] {
-    return [[0, 24], [40, 48], ...placeholder === undefined ? [] : [[EXTENDED_FIELDS.address, EXTENDED_FIELDS.length] as const]];
+    return [
+        [0, 24],
+        [40, 48],
+        ...(placeholder === undefined ? [] : [[EXTENDED_FIELDS.address, EXTENDED_FIELDS.length] as const]),
+    ];
 }
 
-const WAIT_MAX_MS = 60000;   // longest time that a node waits in one request
-const WAIT_MARGIN_MS = 400;  // the wait ends up to this long before the deadline, to leave time for the response
+const WAIT_MAX_MS = 60000; // longest time that a node waits in one request
+const WAIT_MARGIN_MS = 400; // the wait ends up to this long before the deadline, to leave time for the response
 
 /** @internal A range of the grid. */
 export interface ByteRange {
@@ -39,8 +63,9 @@ function withDeadline(deadline: number, {signal, attempts, waitMs}: CommitOption
     return {timeoutMs: Math.max(1, deadline - now()), signal, attempts, waitMs, epochs};
 }
 
-/** A named range of the grid. Access beyond its end fails with OUT_OF_RANGE. Once the region has been dropped, or removed by restoring an older snapshot, calls
- *  fail with NOT_FOUND and change nothing, because its memory may belong to another region. A raw {@link address} has no such protection. */
+/** A named range of the grid. Access beyond its end fails with OUT_OF_RANGE. Once the region has been dropped, or
+ *  removed by restoring an older snapshot, calls fail with NOT_FOUND and change nothing, because its memory may belong
+ *  to another region. A raw {@link address} has no such protection. */
 export class Region {
     readonly info: RegionInfo;
     /** @internal The nodes' epochs when the region was last verified in the directory. */
@@ -49,26 +74,36 @@ export class Region {
     private readonly onlyNode: readonly [number] | undefined;
 
     /** @internal Use {@link Grid.region} or {@link Grid.createRegion}. */
-    constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number,
+    constructor(
+        private readonly grid: Grid,
+        private readonly context: Context,
+        private readonly defaultMs: number,
         /** @internal The directory entry when the region was opened. */
-        readonly entry: Entry) {
+        readonly entry: Entry,
+    ) {
         const node = nodeOf(context, entry.address);
         this.info = infoOf(entry);
         this.onlyNode = node === nodeOf(context, entry.address + entry.length - 1n) ? [node] : undefined;
     }
 
-    /** Converts an offset to a grid address, for calls that take addresses. A transaction on several regions should add a {@link Transaction.fence} for each.
-     *  Errors: McompError OUT_OF_RANGE. */
+    /** Converts an offset to a grid address, for calls that take addresses. A transaction on several regions should add
+     *  a {@link Transaction.fence} for each. Errors: McompError OUT_OF_RANGE. */
     address(offset: Integer = 0n, length: Integer = 0n): bigint {
-        const from = toBigInt(offset, "offset"), bytes = toBigInt(length, "length"), {info} = this;
+        const from = toBigInt(offset, "offset"),
+            bytes = toBigInt(length, "length"),
+            {info} = this;
         if (from < 0n || bytes < 0n || from + bytes > info.length)
-            throw fail("OUT_OF_RANGE", `${bytes} bytes from byte ${from} on are not within region ${info.name}, which has ${info.length} bytes`);
+            throw fail(
+                "OUT_OF_RANGE",
+                `${bytes} bytes from byte ${from} on are not within region ${info.name}, which has ${info.length} bytes`,
+            );
         return info.address + from;
     }
 
     /** Reads `length` bytes, by default up to the end of the region. */
     async read(offset: Integer = 0n, length?: Integer, options: CallOptions = {}): Promise<Buffer> {
-        const bytes = length ?? this.info.length - toBigInt(offset, "offset"), address = this.address(offset, bytes);
+        const bytes = length ?? this.info.length - toBigInt(offset, "offset"),
+            address = this.address(offset, bytes);
         const target = Buffer.allocUnsafe(toLength(bytes));
         await this.transfer(ReadPiece, address, target, options);
         return target;
@@ -82,14 +117,22 @@ export class Region {
     /** Like {@link Grid.fetchAdd}, at an offset in the region. */
     async fetchAdd(offset: Integer, delta: Integer, options: CallOptions = {}): Promise<bigint> {
         const address = this.address(offset, WORD_BYTES);
-        return await this.runTransaction([{address, length: WORD_BYTES}], options, (callOptions) => this.grid.fetchAdd(address, delta, callOptions));
+        return await this.runTransaction([{address, length: WORD_BYTES}], options, (callOptions) =>
+            this.grid.fetchAdd(address, delta, callOptions),
+        );
     }
 
     /** Like {@link Grid.compareAndSwap}, at an offset in the region. */
-    async compareAndSwap(offset: Integer, expected: Integer, desired: Integer, options: CallOptions = {}): Promise<SwapResult> {
+    async compareAndSwap(
+        offset: Integer,
+        expected: Integer,
+        desired: Integer,
+        options: CallOptions = {},
+    ): Promise<SwapResult> {
         const address = this.address(offset, WORD_BYTES);
-        return await this.runTransaction([{address, length: WORD_BYTES}], options,
-            (callOptions) => this.grid.compareAndSwap(address, expected, desired, callOptions));
+        return await this.runTransaction([{address, length: WORD_BYTES}], options, (callOptions) =>
+            this.grid.compareAndSwap(address, expected, desired, callOptions),
+        );
     }
 
     /** Like {@link Grid.transaction}, with offsets instead of addresses:
@@ -101,47 +144,66 @@ export class Region {
         return new Transaction(this.context, this.defaultMs, this);
     }
 
-    /** Waits until the bytes at `offset` equal `expected`. They must be on one node. Waiting does not slow down writers. Errors: DEADLINE_EXCEEDED if they
-     *  still differ. */
-    async wait(offset: Integer, expected: Uint8Array, {timeoutMs = this.defaultMs, signal}: CallOptions = {}): Promise<void> {
-        const transaction = this.transaction().compare(offset, expected), deadline = now() + checkTimeout(timeoutMs);
-        for (let waitMs = Infinity; waitMs > WAIT_MAX_MS;) {
+    /** Waits until the bytes at `offset` equal `expected`. They must be on one node. Waiting does not slow down
+     *  writers. Errors: DEADLINE_EXCEEDED if they still differ. */
+    async wait(
+        offset: Integer,
+        expected: Uint8Array,
+        {timeoutMs = this.defaultMs, signal}: CallOptions = {},
+    ): Promise<void> {
+        const transaction = this.transaction().compare(offset, expected),
+            deadline = now() + checkTimeout(timeoutMs);
+        for (let waitMs = Infinity; waitMs > WAIT_MAX_MS; ) {
             const remainingMs = Math.max(1, deadline - now());
             waitMs = remainingMs - (remainingMs < Infinity ? Math.min(remainingMs / 2, WAIT_MARGIN_MS) : 0);
             try {
-                if ((await transaction.commit({waitMs, timeoutMs: remainingMs, signal})).committed)
-                    return;
-            } catch (error) { // ABORTED means that the time ran out before the node could compare the bytes
-                if (!hasStatus(error, "ABORTED"))
-                    throw error;
+                if ((await transaction.commit({waitMs, timeoutMs: remainingMs, signal})).committed) return;
+            } catch (error) {
+                // ABORTED means that the time ran out before the node could compare the bytes
+                if (!hasStatus(error, "ABORTED")) throw error;
             }
         }
-        throw fail("DEADLINE_EXCEEDED", `the ${expected.length} bytes from byte ${offset} of region ${this.info.name} on are not the expected ones yet`);
+        throw fail(
+            "DEADLINE_EXCEEDED",
+            `the ${expected.length} bytes from byte ${offset} of region ${this.info.name} on are not the expected ones yet`,
+        );
     }
 
-    /** Like {@link Grid.watch}, by default up to the end of the region. The watch fails with NOT_FOUND as soon as the region no longer exists. */
+    /** Like {@link Grid.watch}, by default up to the end of the region. The watch fails with NOT_FOUND as soon as the
+     *  region no longer exists. */
     watch(offset: Integer = 0n, length?: Integer, options: CallOptions = {}): Watch {
         const bytes = length ?? this.info.length - toBigInt(offset, "offset");
         return this.grid.watchRegion(this, this.address(offset, bytes), bytes, options);
     }
 
-    /** Reads or writes a range. If a node rejects a part because its epoch has changed, verifies the region and retries that part. */
-    private async transfer(Kind: typeof ReadPiece | typeof WritePiece, address: bigint, data: Uint8Array, options: CallOptions): Promise<void> {
+    /** Reads or writes a range. If a node rejects a part because its epoch has changed, verifies the region and retries
+     *  that part. */
+    private async transfer(
+        Kind: typeof ReadPiece | typeof WritePiece,
+        address: bigint,
+        data: Uint8Array,
+        options: CallOptions,
+    ): Promise<void> {
         const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs);
-        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop());) {
+        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop()); ) {
             const {address: at, data} = part;
-            if (!this.isUsable(part))
-                await this.checkRanges([part], deadline, options);
+            if (!this.isUsable(part)) await this.checkRanges([part], deadline, options);
             try {
                 await this.grid.transfer(Kind, at, data, withDeadline(deadline, options), this.epochs);
             } catch (error) {
-                if (!hasStatus(error, "ABORTED"))
-                    throw error;
+                if (!hasStatus(error, "ABORTED")) throw error;
                 const {message: text, node, ranges} = error;
-                if (error.isOutcomeUnknown) // the write also lost its connection, so it must not be retried
+                if (error.isOutcomeUnknown)
+                    // the write also lost its connection, so it must not be retried
                     throw new McompError({status: "UNAVAILABLE", text, node, ranges});
-                parts = ranges.filter(({outcome}) => outcome === "notDone").map(({address: from, length}) =>
-                    ({address: from, length: Number(length), data: data.subarray(Number(from - at), Number(from - at + length))})).concat(parts);
+                parts = ranges
+                    .filter(({outcome}) => outcome === "notDone")
+                    .map(({address: from, length}) => ({
+                        address: from,
+                        length: Number(length),
+                        data: data.subarray(Number(from - at), Number(from - at + length)),
+                    }))
+                    .concat(parts);
             }
         }
     }
@@ -151,25 +213,30 @@ export class Region {
         return this.info.length === this.entry.length && this.isCurrent(address, length);
     }
 
-    /** Verifies that the region exists and contains these ranges. Errors: NOT_FOUND; OUT_OF_RANGE if restoring an older snapshot has shrunk it. */
+    /** Verifies that the region exists and contains these ranges. Errors: NOT_FOUND; OUT_OF_RANGE if restoring an older
+     *  snapshot has shrunk it. */
     private async checkRanges(ranges: readonly ByteRange[], deadline: number, options: CallOptions): Promise<void> {
         for (const {address, length} of ranges) {
-            if (!this.isCurrent(address, length))
-                await this.verify(address, length, withDeadline(deadline, options));
+            if (!this.isCurrent(address, length)) await this.verify(address, length, withDeadline(deadline, options));
             this.address(address - this.info.address, length);
         }
     }
 
     /** @internal Runs a transaction on these ranges of the region, and retries it if an epoch has changed. */
-    async runTransaction<Result>(ranges: readonly ByteRange[], options: CommitOptions, run: (callOptions: CommitOptions) => Promise<Result>): Promise<Result> {
+    async runTransaction<Result>(
+        ranges: readonly ByteRange[],
+        options: CommitOptions,
+        run: (callOptions: CommitOptions) => Promise<Result>,
+    ): Promise<Result> {
         const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs + (options.waitMs ?? 0));
         for (;;) {
-            if (!ranges.every((range) => this.isUsable(range)))
-                await this.checkRanges(ranges, deadline, options);
-            const sent = this.epochsOf(ranges); // copy the epochs, because another call may update them before the response arrives
+            if (!ranges.every((range) => this.isUsable(range))) await this.checkRanges(ranges, deadline, options);
+            // copy the epochs, because another call may update them before the response arrives
+            const sent = this.epochsOf(ranges);
             try {
                 return await run(withDeadline(deadline, options, sent));
-            } catch (error) { // ABORTED means that an epoch has changed, or that the transaction conflicted
+            } catch (error) {
+                // ABORTED means that an epoch has changed, or that the transaction conflicted
                 if (!hasStatus(error, "ABORTED") || error.isOutcomeUnknown || sent.matches(this.context.epochs))
                     throw error;
             }
@@ -180,52 +247,72 @@ export class Region {
     private epochsOf(ranges: readonly ByteRange[]): Epochs {
         const epochs = new Epochs();
         for (const {address, length} of ranges) {
-            for (const node of this.nodesOf(address, length))
-                epochs.set(node, this.epochs.get(node)!);
+            for (const node of this.nodesOf(address, length)) epochs.set(node, this.epochs.get(node)!);
         }
         return epochs;
     }
 
     /** Returns the nodes that store a range of the region. */
     private nodesOf(address: bigint, length: number): readonly number[] {
-        return this.onlyNode && length > 0 ? this.onlyNode : splitRange(this.context, address, length).map(({node}) => node);
+        return this.onlyNode && length > 0
+            ? this.onlyNode
+            : splitRange(this.context, address, length).map(({node}) => node);
     }
 
     /** @internal Returns true if the epochs of the range's nodes are unchanged since the region was last verified. */
     isCurrent(address: bigint, length: number): boolean {
         const {epochs} = this.context;
-        return this.nodesOf(address, length).every((node) => epochs.get(node) !== undefined && epochs.get(node) === this.epochs.get(node));
+        return this.nodesOf(address, length).every(
+            (node) => epochs.get(node) !== undefined && epochs.get(node) === this.epochs.get(node),
+        );
     }
 
-    /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory. Errors: NOT_FOUND. */
+    /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory.
+     *  Errors: NOT_FOUND. */
     async verify(address: bigint, length: number, options: CallOptions): Promise<void> {
-        const {grid, context, entry} = this, {epochs, initialSize: size, segmentSize} = context, top = size - PAGE, nodes = this.nodesOf(address, length);
+        const {grid, context, entry} = this,
+            {epochs, initialSize: size, segmentSize} = context,
+            top = size - PAGE,
+            nodes = this.nodesOf(address, length);
         // the handshake reports the node's epoch
-        await Promise.all(nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)));
-        const fresh = nodes.map((node) => epochs.get(node)!), [header, data] = await grid.multi([{address: top, length: HEADER_BYTES},
-            {address: this.entryAddress, length: ENTRY_BYTES}], options) as [Buffer, Buffer];
-        const entryMatches = () => entry.slot < Directory.fromHeader(size, segmentSize, header).used
-            && [...identityRanges(entry), NAME_RANGE].every(([from, to]) => data.subarray(from, to).equals(encodeEntry(entry).subarray(from, to)));
+        await Promise.all(
+            nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)),
+        );
+        const fresh = nodes.map((node) => epochs.get(node)!),
+            [header, data] = (await grid.multi(
+                [
+                    {address: top, length: HEADER_BYTES},
+                    {address: this.entryAddress, length: ENTRY_BYTES},
+                ],
+                options,
+            )) as [Buffer, Buffer];
+        const entryMatches = () =>
+            entry.slot < Directory.fromHeader(size, segmentSize, header).used &&
+            [...identityRanges(entry), NAME_RANGE].every(([from, to]) =>
+                data.subarray(from, to).equals(encodeEntry(entry).subarray(from, to)),
+            );
         let exists = false;
         try {
             exists = entryMatches();
         } catch (error) {
-            if (!hasStatus(error, "NOT_FOUND"))
-                throw error;
+            if (!hasStatus(error, "NOT_FOUND")) throw error;
         }
-        if (!exists)
-            throw await this.droppedError(options);
+        if (!exists) throw await this.droppedError(options);
         const bytes = data.readBigUInt64LE(fieldsOf(entry).length);
-        if (bytes < this.info.length)
-            (this as {info: RegionInfo}).info = withJSON({...this.info, length: bytes});
+        if (bytes < this.info.length) (this as {info: RegionInfo}).info = withJSON({...this.info, length: bytes});
         nodes.forEach((node, i) => this.epochs.set(node, fresh[i]!));
     }
 
-    /** Returns the error for a region that is no longer in the directory. Throws PERMISSION_DENIED if the user has lost the right to its name. */
+    /** Returns the error for a region that is no longer in the directory. Throws PERMISSION_DENIED if the user has lost
+     *  the right to its name. */
     private async droppedError(options: CallOptions): Promise<McompError> {
-        const {name} = this.info, isReplaced = await this.grid.region(name, options).catch(ignoreStatus("NOT_FOUND"));
-        return fail("NOT_FOUND", `region ${name} was dropped, or an older snapshot was restored`
-            + (isReplaced ? "; there is another region of that name: open it" : ""));
+        const {name} = this.info,
+            isReplaced = await this.grid.region(name, options).catch(ignoreStatus("NOT_FOUND"));
+        return fail(
+            "NOT_FOUND",
+            `region ${name} was dropped, or an older snapshot was restored` +
+                (isReplaced ? "; there is another region of that name: open it" : ""),
+        );
     }
 
     private get entryAddress(): bigint {
@@ -235,6 +322,9 @@ export class Region {
     /** @internal The directory bytes that change if the region is dropped. */
     get fences(): {address: bigint; bytes: Uint8Array}[] {
         const data = encodeEntry(this.entry);
-        return identityRanges(this.entry).map(([from, to]) => ({address: this.entryAddress + BigInt(from), bytes: data.subarray(from, to)}));
+        return identityRanges(this.entry).map(([from, to]) => ({
+            address: this.entryAddress + BigInt(from),
+            bytes: data.subarray(from, to),
+        }));
     }
 }

@@ -13,9 +13,9 @@ import {RequestSchema, type Response, ResponseSchema, Status} from "../gen/snaps
 import {FrameReader, type FrameSink} from "../wire/frame.js";
 
 const RESPONSE_BYTES_MAX = 8 << 20;
-const PROBE_TIMEOUT_MS = 1000;      // time for each of a node's two processes to report whether it is active
-const FAILOVER_WAIT_MS = 4000;  // time to wait for a failover to complete
-const POLL_MS = 50;       // interval between polls during a failover
+const PROBE_TIMEOUT_MS = 1000; // time for each of a node's two processes to report whether it is active
+const FAILOVER_WAIT_MS = 4000; // time to wait for a failover to complete
+const POLL_MS = 50; // interval between polls during a failover
 
 type Op = MessageInitShape<typeof RequestSchema>["op"];
 type ResultKind = NonNullable<Response["result"]["case"]>;
@@ -24,7 +24,12 @@ type Result<K extends ResultKind> = Extract<Response["result"], {case: K}>["valu
 /** The call for one request to a snapshot process. */
 class SnapdCall extends Call<Response> {
     /** `onBegin` sends the request. */
-    constructor(context: Context, options: CallOptions, defaultMs: number, private readonly onBegin: (call: SnapdCall) => void) {
+    constructor(
+        context: Context,
+        options: CallOptions,
+        defaultMs: number,
+        private readonly onBegin: (call: SnapdCall) => void,
+    ) {
         super(context, options, defaultMs);
     }
 
@@ -37,13 +42,11 @@ class SnapdCall extends Call<Response> {
     }
 
     cancel(reason: Why): void {
-        if (this.isUnderWay())
-            this.fail(reason);
+        if (this.isUnderWay()) this.fail(reason);
     }
 
     complete(response: Response): void {
-        if (this.isUnderWay())
-            this.succeed(response);
+        if (this.isUnderWay()) this.succeed(response);
     }
 }
 
@@ -59,7 +62,12 @@ export class SnapdConnection implements FrameSink {
     private isClosed = false;
 
     /** `options` applies to each request. */
-    constructor(private readonly context: Context, readonly node: number, private readonly options: CallOptions, private readonly defaultMs: number) {
+    constructor(
+        private readonly context: Context,
+        readonly node: number,
+        private readonly options: CallOptions,
+        private readonly defaultMs: number,
+    ) {
         this.endpoint = context.nodes.listed[node]?.config.snapshotAddress;
     }
 
@@ -79,40 +87,50 @@ export class SnapdConnection implements FrameSink {
 
     private wrapError({status, message, cause}: Pick<McompError, "status" | "message" | "cause">): McompError {
         const address = this.endpoint ? ` (${formatEndpoint(this.endpoint)})` : "";
-        return new McompError({status, cause, node: this.node, text: `snapshot process of node ${this.node}${address}: ${message}`});
+        return new McompError({
+            status,
+            cause,
+            node: this.node,
+            text: `snapshot process of node ${this.node}${address}: ${message}`,
+        });
     }
 
     /** Sends a request and returns the response, whatever its status. Errors: McompError. */
     async send(op: Op, options: CallOptions = {}): Promise<Response> {
-        const {snapshotAddress: first, secondSnapshotAddress: second} = this.context.nodes.listed[this.node]?.config ?? {};
+        const {snapshotAddress: first, secondSnapshotAddress: second} =
+            this.context.nodes.listed[this.node]?.config ?? {};
         if (!this.socket && first && second)
             // either process can list and serve files
-            await this.connectToActive([first, second], op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS);
+            await this.connectToActive(
+                [first, second],
+                op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS,
+            );
         return this.sendToEndpoint(op, options);
     }
 
-    /** Connects to the node's active snapshot process, the one on the primary's machine. If neither is active within `waitMs`, sets `endpoint` to a reachable
-     *  one without connecting. Errors: McompError CANCELLED. */
+    /** Connects to the node's active snapshot process, the one on the primary's machine. If neither is active within
+     *  `waitMs`, sets `endpoint` to a reachable one without connecting. Errors: McompError CANCELLED. */
     private async connectToActive(endpoints: readonly [Endpoint, Endpoint], waitMs: number): Promise<void> {
-        const limit = this.options.timeoutMs ?? this.defaultMs, end = now() + Math.min(waitMs, limit);
+        const limit = this.options.timeoutMs ?? this.defaultMs,
+            end = now() + Math.min(waitMs, limit);
         for (;;) {
             const reachable: Endpoint[] = [];
             for (const endpoint of endpoints) {
                 this.endpoint = endpoint;
                 try {
-                    const {status} = await this.sendToEndpoint({case: "roundQuery", value: {}}, {timeoutMs: Math.min(PROBE_TIMEOUT_MS, limit)});
-                    if (status === Status.OK || status === Status.PERMISSION_DENIED)
-                        return; // a user who may only fetch files can use either process
+                    const {status} = await this.sendToEndpoint(
+                        {case: "roundQuery", value: {}},
+                        {timeoutMs: Math.min(PROBE_TIMEOUT_MS, limit)},
+                    );
+                    if (status === Status.OK || status === Status.PERMISSION_DENIED) return; // a user who may only fetch files can use either process
                     reachable.push(endpoint);
                 } catch (error) {
-                    if ((error as McompError).status === "CANCELLED")
-                        throw error;
+                    if ((error as McompError).status === "CANCELLED") throw error;
                 }
                 this.disconnect();
             }
             this.endpoint = reachable[0] ?? endpoints[0];
-            if (reachable.length === 0 || now() >= end)
-                return;
+            if (reachable.length === 0 || now() >= end) return;
             await pause(POLL_MS); // a failover may be in progress
         }
     }
@@ -120,7 +138,8 @@ export class SnapdConnection implements FrameSink {
     private async sendToEndpoint(op: Op, options: CallOptions): Promise<Response> {
         if (this.isClosed)
             throw this.wrapError({status: "CANCELLED", message: "its connection was closed", cause: undefined});
-        const id = ++this.lastId, message = toBinary(RequestSchema, create(RequestSchema, {id, grid: this.context.config.grid, op}));
+        const id = ++this.lastId,
+            message = toBinary(RequestSchema, create(RequestSchema, {id, grid: this.context.config.grid, op}));
         this.pendingFrame = new BinaryWriter().bytes(message).finish();
         this.call = new SnapdCall(this.context, {...this.options, ...options}, this.defaultMs, () => this.begin());
         try {
@@ -132,10 +151,13 @@ export class SnapdConnection implements FrameSink {
 
     /** Returns the response's result, which must be of this kind. Errors: McompError, including for an error status. */
     checkResult<K extends ResultKind>({status, message, result}: Response, kind: K): Result<K> {
-        if (status === Status.OK && result.case === kind)
-            return result.value as Result<K>;
+        if (status === Status.OK && result.case === kind) return result.value as Result<K>;
         if (status === Status.OK)
-            throw this.wrapError({status: "UNIMPLEMENTED", message: "unexpected response: both sides must run the same version", cause: undefined});
+            throw this.wrapError({
+                status: "UNIMPLEMENTED",
+                message: "unexpected response: both sides must run the same version",
+                cause: undefined,
+            });
         const name = statusName(status as number);
         throw this.wrapError({status: name, message: message || name, cause: undefined});
     }
@@ -147,10 +169,18 @@ export class SnapdConnection implements FrameSink {
     // ---- the connection ----
 
     private begin(): void {
-        const {node, endpoint, context: {identity}} = this;
+        const {
+            node,
+            endpoint,
+            context: {identity},
+        } = this;
         if (!endpoint) {
-            this.failConnection({status: "FAILED_PRECONDITION", text: `it has no snapshot_address in mcomp.cfg: give each node one, as in node ${node} `
-                + '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }'});
+            this.failConnection({
+                status: "FAILED_PRECONDITION",
+                text:
+                    `it has no snapshot_address in mcomp.cfg: give each node one, as in node ${node} ` +
+                    '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }',
+            });
             return;
         }
         if (this.socket) {
@@ -162,34 +192,39 @@ export class SnapdConnection implements FrameSink {
         try {
             socket = identity ? identity.connect(options) : connect(options);
         } catch (error) {
-            this.failConnection({status: (error as McompError).status, text: (error as McompError).message, cause: error});
+            this.failConnection({
+                status: (error as McompError).status,
+                text: (error as McompError).message,
+                cause: error,
+            });
             return;
         }
         this.socket = socket.unref(); // pending calls keep the process alive
         socket.on(identity ? "secureConnect" : "connect", () => {
             const rejection = identity?.verifyPeer(socket as TLSSocket, node);
             this.isReady = !rejection;
-            if (rejection)
-                this.failConnection(rejection);
-            else
-                this.flush();
+            if (rejection) this.failConnection(rejection);
+            else this.flush();
         });
         socket.on("data", (bytes) => this.reader.feed(bytes));
-        socket.on("end", () => this.failConnection({status: "UNAVAILABLE", text: "the process closed the connection"}, socket));
-        socket.on("error", (error: NodeJS.ErrnoException) => this.failConnection(identity?.explain(error)
-            ?? {status: "UNAVAILABLE", text: error.code ?? error.message, cause: error}, socket));
+        socket.on("end", () =>
+            this.failConnection({status: "UNAVAILABLE", text: "the process closed the connection"}, socket),
+        );
+        socket.on("error", (error: NodeJS.ErrnoException) =>
+            this.failConnection(
+                identity?.explain(error) ?? {status: "UNAVAILABLE", text: error.code ?? error.message, cause: error},
+                socket,
+            ),
+        );
     }
 
     private flush(): void {
-        if (this.isReady && this.pendingFrame)
-            this.socket!.write(this.pendingFrame);
-        if (this.isReady)
-            this.pendingFrame = undefined;
+        if (this.isReady && this.pendingFrame) this.socket!.write(this.pendingFrame);
+        if (this.isReady) this.pendingFrame = undefined;
     }
 
     private failConnection(reason: Why, socket = this.socket): void {
-        if (socket !== this.socket)
-            return; // an old socket that is already closed
+        if (socket !== this.socket) return; // an old socket that is already closed
         this.call?.cancel(reason);
         this.disconnect();
     }
@@ -206,7 +241,8 @@ export class SnapdConnection implements FrameSink {
             this.breakOff();
             return false;
         }
-        if (response.id === 0n || response.id === this.lastId) // a response with id 0 rejects the whole connection
+        if (response.id === 0n || response.id === this.lastId)
+            // a response with id 0 rejects the whole connection
             this.call?.complete(response);
         return true;
     }

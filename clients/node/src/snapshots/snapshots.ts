@@ -12,10 +12,10 @@ import {SnapdConnection} from "./exchange.js";
 import {headerOf, type SnapshotHeader} from "./snapshot.js";
 import {SnapshotWriter} from "./writer.js";
 
-const LEADER_POLL_MS = 1000;    // interval between checks that the leader is still alive
-const STRAGGLER_WAIT_MS = 2000;  // time to wait for unresponsive nodes if others have responded
-const LEADER_CHANGES_MAX = 8;  // leader changes to follow before giving up
-const REBUILD_POLL_MS = 50;    // interval between polls while a node rebuilds a past state
+const LEADER_POLL_MS = 1000; // interval between checks that the leader is still alive
+const STRAGGLER_WAIT_MS = 2000; // time to wait for unresponsive nodes if others have responded
+const LEADER_CHANGES_MAX = 8; // leader changes to follow before giving up
+const REBUILD_POLL_MS = 50; // interval between polls while a node rebuilds a past state
 
 /** A snapshot file that is stored on one or more nodes. */
 export interface SnapshotInfo {
@@ -36,27 +36,33 @@ export interface SnapshotList {
     readonly files: readonly SnapshotInfo[];
     /** One error for each node that did not respond. Files that only those nodes have are not listed. */
     readonly silent: readonly McompError[];
-    /** The earliest time that the journals of all nodes cover, or undefined if there is none. `fetchSnapshot()` and `restoreSnapshot()` accept any time from
-     *  then on. */
+    /** The earliest time that the journals of all nodes cover, or undefined if there is none. `fetchSnapshot()` and
+     *  `restoreSnapshot()` accept any time from then on. */
     readonly pastSince: Date | undefined;
 }
 
 function catchNodeError(error: unknown): McompError {
-    if (error instanceof McompError && error.status !== "CANCELLED")
-        return error;
+    if (error instanceof McompError && error.status !== "CANCELLED") return error;
     throw error;
 }
 
 /** Operations on a grid's snapshot processes. The timeout limits how long they may be unresponsive. */
 export class Snapshots {
-    constructor(private readonly context: Context, private readonly options: CallOptions, private readonly defaultMs: number) {}
+    constructor(
+        private readonly context: Context,
+        private readonly options: CallOptions,
+        private readonly defaultMs: number,
+    ) {}
 
     private get count(): number {
         return this.context.nodes.count;
     }
 
     /** Calls `use` with connections to these nodes' snapshot processes, and closes them afterwards. */
-    private async withConnections<Value>(nodes: readonly number[], use: (...conns: SnapdConnection[]) => Promise<Value>): Promise<Value> {
+    private async withConnections<Value>(
+        nodes: readonly number[],
+        use: (...conns: SnapdConnection[]) => Promise<Value>,
+    ): Promise<Value> {
         const conns = nodes.map((node) => new SnapdConnection(this.context, node, this.options, this.defaultMs));
         try {
             return await use(...conns);
@@ -65,19 +71,31 @@ export class Snapshots {
         }
     }
 
-    /** Sends a request to every node, and returns each result or error. Stops waiting for unresponsive nodes if another one has succeeded. */
+    /** Sends a request to every node, and returns each result or error. Stops waiting for unresponsive nodes if another
+     *  one has succeeded. */
     private async queryAll<Value>(query: (conn: SnapdConnection) => Promise<Value>): Promise<(Value | McompError)[]> {
-        const found = Array.from({length: this.count}, (_, node): Value | McompError => new McompError({status: "DEADLINE_EXCEEDED", node,
-            text: `snapshot process of node ${node}: no answer within ${STRAGGLER_WAIT_MS} ms`}));
+        const found = Array.from(
+            {length: this.count},
+            (_, node): Value | McompError =>
+                new McompError({
+                    status: "DEADLINE_EXCEEDED",
+                    node,
+                    text: `snapshot process of node ${node}: no answer within ${STRAGGLER_WAIT_MS} ms`,
+                }),
+        );
         return this.withConnections([...found.keys()], async (...conns) => {
             let timer: NodeJS.Timeout | undefined;
-            const all = Promise.all(conns.map(async (conn, node) => {
-                found[node] = await query(conn).catch(catchNodeError);
-            }));
+            const all = Promise.all(
+                conns.map(async (conn, node) => {
+                    found[node] = await query(conn).catch(catchNodeError);
+                }),
+            );
             all.catch(() => {}); // the error is rethrown below, or no longer matters
-            await Promise.race([all, new Promise((resolve) => (timer = setTimeout(resolve, STRAGGLER_WAIT_MS)))]).finally(() => clearTimeout(timer));
-            if (found.every((item) => item instanceof McompError))
-                await all;
+            await Promise.race([
+                all,
+                new Promise((resolve) => (timer = setTimeout(resolve, STRAGGLER_WAIT_MS))),
+            ]).finally(() => clearTimeout(timer));
+            if (found.every((item) => item instanceof McompError)) await all;
             return [...found];
         });
     }
@@ -89,8 +107,11 @@ export class Snapshots {
         const failures = new Map<number, McompError>();
         let hasResponse = false;
         for (let first = 0; first < this.count; first++) {
-            for (let node = first, i = 0; i < 2 && node < this.count && !failures.has(node); i++) { // query this node, then the leader that it names
-                const status = await this.withConnections([node], (conn) => conn.request({case: "roundQuery", value: {}}, "roundStatus")).catch(catchNodeError);
+            // query this node, then the leader that it names
+            for (let node = first, i = 0; i < 2 && node < this.count && !failures.has(node); i++) {
+                const status = await this.withConnections([node], (conn) =>
+                    conn.request({case: "roundQuery", value: {}}, "roundStatus"),
+                ).catch(catchNodeError);
                 if (status instanceof McompError) {
                     failures.set(node, status);
                 } else if (status.leader === node) {
@@ -102,10 +123,14 @@ export class Snapshots {
             }
         }
         const [first] = failures.values();
-        if (first && !hasResponse)
-            throw first;
-        throw new McompError({status: "UNAVAILABLE", node: first?.node, text: first ? "the leader cannot be reached (another node takes over after a while): "
-            + first.message : "no snapshot process is leading at the moment: try again"});
+        if (first && !hasResponse) throw first;
+        throw new McompError({
+            status: "UNAVAILABLE",
+            node: first?.node,
+            text: first
+                ? "the leader cannot be reached (another node takes over after a while): " + first.message
+                : "no snapshot process is leading at the moment: try again",
+        });
     }
 
     /** Asks the leader to take a snapshot, following leader changes. */
@@ -113,30 +138,35 @@ export class Snapshots {
         let node: number | undefined;
         for (let changes = 0; changes <= LEADER_CHANGES_MAX; changes++) {
             node ??= await this.findLeader();
-            const taken = await this.withConnections([node, node], (main, monitor) => this.requestSnapshot(main, monitor));
-            if (typeof taken === "object")
-                return taken;
+            const taken = await this.withConnections([node, node], (main, monitor) =>
+                this.requestSnapshot(main, monitor),
+            );
+            if (typeof taken === "object") return taken;
             node = taken;
         }
-        throw new McompError({status: "UNAVAILABLE", text: "the snapshot processes do not agree about who leads: try again"});
+        throw new McompError({
+            status: "UNAVAILABLE",
+            text: "the snapshot processes do not agree about who leads: try again",
+        });
     }
 
-    /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. Returns the new leader's number if the leader has
-     *  changed. */
+    /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. Returns the new
+     *  leader's number if the leader has changed. */
     private async requestSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<SnapshotInfo | number> {
         const taking = main.send({case: "takeSnapshot", value: {}}, {timeoutMs: Infinity});
         taking.catch(() => {}); // the error is rethrown below, or no longer matters
-        for (let isDone = false; !isDone;) {
+        for (let isDone = false; !isDone; ) {
             let timer: NodeJS.Timeout | undefined;
             const tick = new Promise<boolean>((resolve) => (timer = setTimeout(() => resolve(false), LEADER_POLL_MS)));
             isDone = await Promise.race([taking.then(() => true), tick]).finally(() => clearTimeout(timer));
-            if (!isDone)
-                await monitor.request({case: "roundQuery", value: {}}, "roundStatus");
+            if (!isDone) await monitor.request({case: "roundQuery", value: {}}, "roundStatus");
         }
-        const response = await taking, {status, result} = response;
+        const response = await taking,
+            {status, result} = response;
         if (status === Status.ABORTED && result.case === "takeSnapshot" && result.value.leader !== main.node)
             return result.value.leader;
-        const {file: name, header} = main.checkResult(response, "takeSnapshot"), {file: files} = await main.request({case: "list", value: {}}, "list");
+        const {file: name, header} = main.checkResult(response, "takeSnapshot"),
+            {file: files} = await main.request({case: "list", value: {}}, "list");
         const bytes = files.find((item) => item.name === name)?.bytes ?? 0n;
         return withJSON({name, bytes, nodes: [main.node], header: header && headerOf(header), problem: ""});
     }
@@ -144,32 +174,55 @@ export class Snapshots {
     // ---- listing ----
 
     async list(): Promise<SnapshotList> {
-        const responses = await this.queryAll((conn) => conn.request({case: "list", value: {}}, "list")), files = new Map<string, SnapshotInfo>();
+        const responses = await this.queryAll((conn) => conn.request({case: "list", value: {}}, "list")),
+            files = new Map<string, SnapshotInfo>();
         const failures = responses.filter((item): item is McompError => item instanceof McompError);
-        if (failures.length === responses.length)
-            throw failures[0]!;
+        if (failures.length === responses.length) throw failures[0]!;
         responses.forEach((response, node) => {
             for (const {name, bytes, header, problem} of response instanceof McompError ? [] : response.file) {
-                const key = `${name} ${header ? "" : "damaged"}`, nodes = [...files.get(key)?.nodes ?? [], node];
-                files.set(key, withJSON({name, bytes, nodes, header: header && headerOf(header), problem: header ? "" : problem || "damaged"}));
+                const key = `${name} ${header ? "" : "damaged"}`,
+                    nodes = [...(files.get(key)?.nodes ?? []), node];
+                files.set(
+                    key,
+                    withJSON({
+                        name,
+                        bytes,
+                        nodes,
+                        header: header && headerOf(header),
+                        problem: header ? "" : problem || "damaged",
+                    }),
+                );
             }
         });
         const key = ({name, header}: SnapshotInfo) => `${name} ${header ? 1 : 0}`;
         const since = responses.flatMap((response) => (response instanceof McompError ? [] : response.pastSinceNs));
-        const pastSince = since.includes(0n) ? undefined : new Date(Math.ceil(Number(since.reduce((a, b) => (a > b ? a : b))) / 1e6));
-        return withJSON({files: [...files.values()].sort((a, b) => (key(a) < key(b) ? 1 : -1)), silent: failures, pastSince});
+        const pastSince = since.includes(0n)
+            ? undefined
+            : new Date(Math.ceil(Number(since.reduce((a, b) => (a > b ? a : b))) / 1e6));
+        return withJSON({
+            files: [...files.values()].sort((a, b) => (key(a) < key(b) ? 1 : -1)),
+            silent: failures,
+            pastSince,
+        });
     }
 
     // ---- fetching ----
 
     /** Returns the nodes that can serve the file, and its header. */
     private async findHolders(name: string): Promise<{nodes: number[]; header: Header}> {
-        const responses = await this.queryAll(async (conn) => (await conn.request({case: "pullFile", value: {name, header: true}}, "pull")).header!);
+        const responses = await this.queryAll(
+            async (conn) => (await conn.request({case: "pullFile", value: {name, header: true}}, "pull")).header!,
+        );
         const nodes = [...responses.keys()].filter((node) => !(responses[node] instanceof McompError));
-        if (nodes.length > 0)
-            return {nodes, header: responses[nodes[0]!] as Header};
+        if (nodes.length > 0) return {nodes, header: responses[nodes[0]!] as Header};
         const error = (responses as McompError[]).find(({status}) => status !== "NOT_FOUND");
-        throw error ?? new McompError({status: "NOT_FOUND", text: `no node has a snapshot ${JSON.stringify(name)}: snapshots() lists all`});
+        throw (
+            error ??
+            new McompError({
+                status: "NOT_FOUND",
+                text: `no node has a snapshot ${JSON.stringify(name)}: snapshots() lists all`,
+            })
+        );
     }
 
     /** Downloads a snapshot file by name, or the state at a past time from the journals. Returns the path written. */
@@ -177,12 +230,23 @@ export class Snapshots {
         if (source instanceof Date && isNaN(source.getTime()))
             throw new McompError({status: "INVALID_ARGUMENT", text: "the date is invalid"});
         if (typeof source === "string" && (!source || source.startsWith("@") || basename(source) !== source))
-            throw new McompError({status: "INVALID_ARGUMENT",
-                text: `${JSON.stringify(source)} is not the name of a snapshot: snapshots() lists them. For an earlier moment, use a Date`});
-        const {grid} = this.context.config, isDirectory = await stat(to).then((found) => found.isDirectory(), () => false);
-        const name = typeof source === "string" ? source : `${grid}-00000000-${source.toISOString().replace(/\..*|[-:]/g, "")}Z.mcsnap`;
+            throw new McompError({
+                status: "INVALID_ARGUMENT",
+                text: `${JSON.stringify(source)} is not the name of a snapshot: snapshots() lists them. For an earlier moment, use a Date`,
+            });
+        const {grid} = this.context.config,
+            isDirectory = await stat(to).then(
+                (found) => found.isDirectory(),
+                () => false,
+            );
+        const name =
+            typeof source === "string"
+                ? source
+                : `${grid}-00000000-${source.toISOString().replace(/\..*|[-:]/g, "")}Z.mcsnap`;
         const path = isDirectory ? join(to, name) : to;
-        await (typeof source === "string" ? this.fetchFile(source, path) : this.fetchPast(`@${source.getTime()}000000`, path));
+        await (typeof source === "string"
+            ? this.fetchFile(source, path)
+            : this.fetchPast(`@${source.getTime()}000000`, path));
         return path;
     }
 
@@ -201,8 +265,10 @@ export class Snapshots {
     private async fetchFile(name: string, path: string): Promise<void> {
         const {nodes, header} = await this.findHolders(name);
         await this.write(path, header, async (writer) => {
-            for (let address: bigint | undefined = 0n; address !== undefined;)
-                address = await this.withConnections([nodes[0]!], (conn) => this.pull(conn, name, address!, writer, nodes));
+            for (let address: bigint | undefined = 0n; address !== undefined; )
+                address = await this.withConnections([nodes[0]!], (conn) =>
+                    this.pull(conn, name, address!, writer, nodes),
+                );
         });
     }
 
@@ -210,25 +276,30 @@ export class Snapshots {
     private async rebuildPast(conn: SnapdConnection, name: string): Promise<Header> {
         for (;;) {
             const {header} = await conn.request({case: "pullFile", value: {name, header: true}}, "pull");
-            if (header)
-                return header;
+            if (header) return header;
             await sleep(REBUILD_POLL_MS);
         }
     }
 
-    /** Downloads the latest state at or before the given time that all journals cover. Each node supplies its own segment. */
+    /** Downloads the latest state at or before the given time that all journals cover. Each node supplies its own
+     *  segment. */
     private async fetchPast(name: string, path: string): Promise<void> {
         const nodes = [...Array(this.count).keys()];
         for (;;) {
-            const headers = await this.withConnections(nodes, (...conns) => Promise.all(conns.map((conn) => this.rebuildPast(conn, name))));
-            const cutNs = headers.map(({cutUtcNs}) => cutUtcNs).reduce((a, b) => (a < b ? a : b)), [header] = headers;
+            const headers = await this.withConnections(nodes, (...conns) =>
+                Promise.all(conns.map((conn) => this.rebuildPast(conn, name))),
+            );
+            const cutNs = headers.map(({cutUtcNs}) => cutUtcNs).reduce((a, b) => (a < b ? a : b)),
+                [header] = headers;
             if (headers.some(({cutUtcNs}) => cutUtcNs !== cutNs)) {
                 name = `@${cutNs}`;
                 continue;
             }
             if (header!.nodes > nodes.length)
-                throw new McompError({status: "UNAVAILABLE",
-                    text: `the grid has ${header!.nodes} nodes, and no server has said where the added ones are: try again when one is up`});
+                throw new McompError({
+                    status: "UNAVAILABLE",
+                    text: `the grid has ${header!.nodes} nodes, and no server has said where the added ones are: try again when one is up`,
+                });
             header!.pagesStored = headers.reduce((sum, {pagesStored}) => sum + pagesStored, 0n);
             await this.write(path, header!, async (writer) => {
                 for (const node of nodes)
@@ -238,38 +309,56 @@ export class Snapshots {
         }
     }
 
-    /** Copies a node's past state. A node drops a state that nobody has read for a while, so it may have to rebuild it again. */
+    /** Copies a node's past state. A node drops a state that nobody has read for a while, so it may have to rebuild it
+     *  again. */
     private async pullPast(conn: SnapdConnection, name: string, cutNs: bigint, writer: SnapshotWriter): Promise<void> {
         const {node} = conn;
-        for (let address: bigint | undefined = BigInt(node) * BigInt(this.context.config.segmentSize); address !== undefined;) {
+        for (
+            let address: bigint | undefined = BigInt(node) * BigInt(this.context.config.segmentSize);
+            address !== undefined;
+
+        ) {
             if ((await this.rebuildPast(conn, name)).cutUtcNs !== cutNs)
-                throw new McompError({status: "UNAVAILABLE", node, text: `the journal of node ${node} now gives another moment for this time: try again`});
+                throw new McompError({
+                    status: "UNAVAILABLE",
+                    node,
+                    text: `the journal of node ${node} now gives another moment for this time: try again`,
+                });
             address = await this.pull(conn, name, address, writer, [node], cutNs);
         }
     }
 
-    /** Copies chunks from a node. Returns undefined at the end of the file. Returns the address to resume at if the node has to rebuild a past state first,
-     *  has rebuilt the state of a time other than `cutNs`, or fails. A node that fails is also removed from `nodes`. */
-    private async pull(conn: SnapdConnection, name: string, from: bigint, writer: SnapshotWriter, nodes: number[],
-        cutNs?: bigint): Promise<bigint | undefined> {
-        for (let address = from; ;) {
+    /** Copies chunks from a node. Returns undefined at the end of the file. Returns the address to resume at if the
+     *  node has to rebuild a past state first, has rebuilt the state of a time other than `cutNs`, or fails. A node
+     *  that fails is also removed from `nodes`. */
+    private async pull(
+        conn: SnapdConnection,
+        name: string,
+        from: bigint,
+        writer: SnapshotWriter,
+        nodes: number[],
+        cutNs?: bigint,
+    ): Promise<bigint | undefined> {
+        for (let address = from; ; ) {
             let part: PullResult;
             try {
                 part = await conn.request({case: "pullFile", value: {name, address}}, "pull");
                 if (cutNs !== undefined && (part.madePercent || (part.header && part.header.cutUtcNs !== cutNs)))
                     return address;
                 if (part.nextOffset <= address && !part.complete)
-                    throw new McompError({status: "INTERNAL", node: conn.node, text: `node ${conn.node} answered something other than was asked for`});
+                    throw new McompError({
+                        status: "INTERNAL",
+                        node: conn.node,
+                        text: `node ${conn.node} answered something other than was asked for`,
+                    });
             } catch (error) {
                 catchNodeError(error);
                 nodes.shift();
-                if (nodes.length === 0)
-                    throw error;
+                if (nodes.length === 0) throw error;
                 return address;
             }
             await writer.add(part.chunk);
-            if (part.complete)
-                return undefined;
+            if (part.complete) return undefined;
             address = part.nextOffset;
         }
     }

@@ -22,22 +22,24 @@ function encodeRecord(kind: MessageInitShape<typeof RecordSchema>["kind"]): Uint
 
 /** Returns the file's magic and header record, padded to HEAD_BYTES. */
 function encodeFileHeader(header: Header): Buffer {
-    const available = HEAD_BYTES - MAGIC.length, record = (padding: number) =>
-        encodeRecord({case: "header", value: {...header, formatVersion: FORMAT, padding: new Uint8Array(padding)}});
+    const available = HEAD_BYTES - MAGIC.length,
+        record = (padding: number) =>
+            encodeRecord({case: "header", value: {...header, formatVersion: FORMAT, padding: new Uint8Array(padding)}});
     let padding = available - record(0).length - 8;
-    while (record(padding).length < available)
-        padding++;
+    while (record(padding).length < available) padding++;
     return Buffer.concat([Buffer.from(MAGIC), record(padding)]);
 }
 
 /** Syncs a directory, so that a rename in it survives a power failure. */
 async function syncDirectory(path: string): Promise<void> {
-    const ignore = (...codes: string[]) => (error: unknown) => {
-        if (!codes.includes((error as NodeJS.ErrnoException).code ?? ""))
-            throw error;
-        return undefined;
-    };
-    const directory = await open(path, "r").catch(ignore("EACCES", "EPERM")); // the directory may be writable but not readable
+    const ignore =
+        (...codes: string[]) =>
+        (error: unknown) => {
+            if (!codes.includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
+            return undefined;
+        };
+    // the directory may be writable but not readable
+    const directory = await open(path, "r").catch(ignore("EACCES", "EPERM"));
     try {
         await directory?.sync().catch(ignore("EINVAL", "EPERM")); // unsupported by the file system, or on Windows
     } finally {
@@ -55,8 +57,13 @@ export class SnapshotWriter {
     private pages = 0n;
     private isCommitted = false;
 
-    private constructor(private readonly path: string, private readonly tempPath: string, private readonly handle: FileHandle,
-        private readonly header: Header, private readonly blockChunks: number) {}
+    private constructor(
+        private readonly path: string,
+        private readonly tempPath: string,
+        private readonly handle: FileHandle,
+        private readonly header: Header,
+        private readonly blockChunks: number,
+    ) {}
 
     /** Creates the temporary file. `blockChunks` is the number of chunks in a full index block. */
     static async create(path: string, header: Header, blockChunks = BLOCK_MAX): Promise<SnapshotWriter> {
@@ -70,7 +77,7 @@ export class SnapshotWriter {
     }
 
     private async write(at: number, data: Uint8Array): Promise<void> {
-        for (let done = 0; done < data.length;)
+        for (let done = 0; done < data.length; )
             done += (await this.handle.write(data, done, data.length - done, at + done)).bytesWritten;
     }
 
@@ -83,7 +90,8 @@ export class SnapshotWriter {
     /** Appends chunks as they are stored in the node's file. They must be in address order. */
     async add(chunks: readonly Chunk[]): Promise<void> {
         for (const chunk of chunks) {
-            const node = Number(chunk.address / this.header.segmentSize), block = this.openBlocks.get(node) ?? {node, address: [], offset: [], crc32c: []};
+            const node = Number(chunk.address / this.header.segmentSize),
+                block = this.openBlocks.get(node) ?? {node, address: [], offset: [], crc32c: []};
             this.openBlocks.set(node, block);
             block.address.push(chunk.address);
             block.offset.push(BigInt(this.at));
@@ -91,30 +99,48 @@ export class SnapshotWriter {
             this.put(encodeRecord({case: "chunk", value: chunk}));
             this.chunks++;
             this.pages += BigInt(countBits(chunk.pages));
-            if (block.address.length === this.blockChunks)
-                this.endBlock(block);
+            if (block.address.length === this.blockChunks) this.endBlock(block);
         }
         await this.flush();
     }
 
     private endBlock(block: IndexBlock): void {
-        const record = encodeRecord({case: "indexBlock", value: block}), {address} = block;
+        const record = encodeRecord({case: "indexBlock", value: block}),
+            {address} = block;
         this.openBlocks.delete(block.node);
-        this.blocks.push({first: address[0]!, last: address[address.length - 1]!, offset: BigInt(this.at), crc32c: crc32c(record)});
+        this.blocks.push({
+            first: address[0]!,
+            last: address[address.length - 1]!,
+            offset: BigInt(this.at),
+            crc32c: crc32c(record),
+        });
         this.put(record);
     }
 
-    /** Writes the index, trailer and header, then syncs and renames the file. Call it after all chunks have been added. */
+    /** Writes the index, trailer and header, then syncs and renames the file. Call it after all chunks have been
+     *  added. */
     async commit(): Promise<void> {
         const {header, blocks, handle} = this;
         if (this.pages !== header.pagesStored)
-            throw new McompError({status: "DATA_LOSS", text: `${this.pages} pages came, and the file has ${header.pagesStored}`});
-        for (const block of [...this.openBlocks.values()].sort((a, b) => a.node - b.node))
-            this.endBlock(block);
+            throw new McompError({
+                status: "DATA_LOSS",
+                text: `${this.pages} pages came, and the file has ${header.pagesStored}`,
+            });
+        for (const block of [...this.openBlocks.values()].sort((a, b) => a.node - b.node)) this.endBlock(block);
         blocks.sort((a, b) => (a.first < b.first ? -1 : 1));
-        const index = encodeRecord({case: "index", value: {firstAddress: blocks.map((block) => block.first), lastAddress: blocks.map((block) => block.last),
-            offset: blocks.map((block) => block.offset), crc32c: blocks.map((block) => block.crc32c), chunks: this.chunks}});
-        const fileHeader = encodeFileHeader(header), trailer = Buffer.alloc(TRAILER_BYTES), indexAt = this.at;
+        const index = encodeRecord({
+            case: "index",
+            value: {
+                firstAddress: blocks.map((block) => block.first),
+                lastAddress: blocks.map((block) => block.last),
+                offset: blocks.map((block) => block.offset),
+                crc32c: blocks.map((block) => block.crc32c),
+                chunks: this.chunks,
+            },
+        });
+        const fileHeader = encodeFileHeader(header),
+            trailer = Buffer.alloc(TRAILER_BYTES),
+            indexAt = this.at;
         trailer.write(END, "latin1");
         trailer.writeUInt32LE(FORMAT, 8);
         trailer.writeUInt32LE(crc32c(fileHeader), 12);
@@ -138,8 +164,7 @@ export class SnapshotWriter {
 
     /** Deletes the temporary file, unless it was committed. */
     async discard(): Promise<void> {
-        if (this.isCommitted)
-            return;
+        if (this.isCommitted) return;
         await this.handle.close().catch(() => {}); // the file may be closed already
         await rm(this.tempPath, {force: true});
     }

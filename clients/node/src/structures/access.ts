@@ -33,25 +33,52 @@ export interface StructureSpec {
     /** Initial size in bytes, or undefined for the default. */
     readonly length: bigint | undefined;
     /** The type and options of a new structure. Exactly one member is set. */
-    readonly options: {readonly dict?: {readonly cache: boolean; readonly parts: number}; readonly jobs?: {readonly attempts: number}; readonly log?: object};
+    readonly options: {
+        readonly dict?: {readonly cache: boolean; readonly parts: number};
+        readonly jobs?: {readonly attempts: number};
+        readonly log?: object;
+    };
 }
 
 /** Sends OpenPart to a node. Errors: UNIMPLEMENTED, with advice to upgrade, if the server is too old. */
-export async function requestOpen(access: GridAccess, node: number, fields: OpenFields, options: CallOptions): Promise<OpenPartResult> {
+export async function requestOpen(
+    access: GridAccess,
+    node: number,
+    fields: OpenFields,
+    options: CallOptions,
+): Promise<OpenPartResult> {
     try {
-        return await access.request(node, {case: "openPart", value: create(OpenPartSchema, fields)}, "openPart", options) as OpenPartResult;
+        return (await access.request(
+            node,
+            {case: "openPart", value: create(OpenPartSchema, fields)},
+            "openPart",
+            options,
+        )) as OpenPartResult;
     } catch (cause) {
-        if (!hasStatus(cause, "UNIMPLEMENTED"))
-            throw cause;
-        throw new McompError({status: "UNIMPLEMENTED", node, cause,
-            text: `the server of node ${node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it`});
+        if (!hasStatus(cause, "UNIMPLEMENTED")) throw cause;
+        throw new McompError({
+            status: "UNIMPLEMENTED",
+            node,
+            cause,
+            text: `the server of node ${node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it`,
+        });
     }
 }
 
-/** Sends OpenPart for a region. The epoch keeps the node from acting on memory that now belongs to another region. Errors: NOT_FOUND or OUT_OF_RANGE if the
- *  region was dropped or moved, or a restore has removed or shortened it. */
-export function sendOpen(access: GridAccess, entry: Entry, id: bigint, fields: OpenFields, options: CallOptions): Promise<OpenPartResult> {
+/** Sends OpenPart for a region. The epoch keeps the node from acting on memory that now belongs to another region.
+ *  Errors: NOT_FOUND or OUT_OF_RANGE if the region was dropped or moved, or a restore has removed or shortened it. */
+export function sendOpen(
+    access: GridAccess,
+    entry: Entry,
+    id: bigint,
+    fields: OpenFields,
+    options: CallOptions,
+): Promise<OpenPartResult> {
     const {address, length} = entry;
-    return access.regions(options).open(entry).runTransaction([{address, length: Number(length)}], options,
-        (guarded) => requestOpen(access, nodeOf(access.context, address), {...fields, part: {address, length, id}}, guarded));
+    return access
+        .regions(options)
+        .open(entry)
+        .runTransaction([{address, length: Number(length)}], options, (guarded) =>
+            requestOpen(access, nodeOf(access.context, address), {...fields, part: {address, length, id}}, guarded),
+        );
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that is split or spans several nodes.
+// Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that
+// is split or spans several nodes.
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {fail, hasStatus, McompError} from "../base/errors.js";
@@ -19,11 +20,19 @@ export abstract class BackingRegions {
     private locations: readonly PartLocation[] = [];
     /** The first hashes of the parts on which a request has failed since they were last opened. */
     private readonly suspects = new Set<number>();
-    private opening: {readonly timeoutMs: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>} | undefined;
+    private opening:
+        | {readonly timeoutMs: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>}
+        | undefined;
 
-    /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is created. */
-    constructor(readonly access: GridAccess, readonly name: string, readonly region: string, size: Integer | undefined,
-        options: StructureSpec["options"]) {
+    /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is
+     *  created. */
+    constructor(
+        readonly access: GridAccess,
+        readonly name: string,
+        readonly region: string,
+        size: Integer | undefined,
+        options: StructureSpec["options"],
+    ) {
         const length = size === undefined ? undefined : toBigInt(size, "size");
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
@@ -38,17 +47,26 @@ export abstract class BackingRegions {
     /** Returns true if the structure was opened on a grid with the same name and node addresses as this context. */
     belongsTo({config: ours}: Context): boolean {
         const theirs = this.access.context.config;
-        return theirs === ours || (theirs.grid === ours.grid && theirs.nodes.length === ours.nodes.length
-            && theirs.nodes.every(({host, port}, i) => host === ours.nodes[i]!.host && port === ours.nodes[i]!.port));
+        return (
+            theirs === ours ||
+            (theirs.grid === ours.grid &&
+                theirs.nodes.length === ours.nodes.length &&
+                theirs.nodes.every(({host, port}, i) => host === ours.nodes[i]!.host && port === ours.nodes[i]!.port))
+        );
     }
 
     /** Throws FAILED_PRECONDITION if the region holds a different kind of structure. */
     protected abstract checkKind(found: OpenPartResult): void;
 
-    /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part, with its contents counted. */
+    /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part,
+     *  with its contents counted. */
     protected async openAll(options: CallOptions, count = false): Promise<Opened["results"]> {
         for (;;) {
-            const request = {count, suspects: [...this.suspects], checkKind: (found: OpenPartResult) => this.checkKind(found)};
+            const request = {
+                count,
+                suspects: [...this.suspects],
+                checkKind: (found: OpenPartResult) => this.checkKind(found),
+            };
             const opened = await new Opener(this.access, this.spec, request, options).open();
             if (opened) {
                 request.suspects.forEach((hash) => this.suspects.delete(hash));
@@ -61,38 +79,45 @@ export abstract class BackingRegions {
     /** Returns the cached location of a key or hash, or undefined if the structure is not open. */
     protected cachedLocation(keyOrHash: Uint8Array | number): PartLocation | undefined {
         const {locations} = this;
-        return locations.length <= 1 ? locations[0] : findPart(locations, typeof keyOrHash === "number" ? keyOrHash : crc32(keyOrHash));
+        return locations.length <= 1
+            ? locations[0]
+            : findPart(locations, typeof keyOrHash === "number" ? keyOrHash : crc32(keyOrHash));
     }
 
     /** Returns the location of a key or hash, opening the structure if necessary. */
     async locate(keyOrHash: Uint8Array | number, options: CallOptions): Promise<PartLocation> {
-        while (this.locations.length === 0)
-            await this.openShared(options);
+        while (this.locations.length === 0) await this.openShared(options);
         return this.cachedLocation(keyOrHash)!;
     }
 
     /** Returns the locations of all parts, sorted by hash range. */
     async locateAll(options: CallOptions): Promise<readonly PartLocation[]> {
-        while (this.locations.length === 0)
-            await this.openShared(options);
+        while (this.locations.length === 0) await this.openShared(options);
         return this.locations;
     }
 
-    /** Opens the structure. Only one call at a time sends requests; the others wait for it, each subject to its own timeout and signal. They share its error,
-     *  unless it was cancelled or had less time than they have. */
+    /** Opens the structure. Only one call at a time sends requests; the others wait for it, each subject to its own
+     *  timeout and signal. They share its error, unless it was cancelled or had less time than they have. */
     private async openShared(options: CallOptions): Promise<void> {
-        const {context, defaultMs} = this.access, timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs), deadline = now() + timeoutMs;
+        const {context, defaultMs} = this.access,
+            timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs),
+            deadline = now() + timeoutMs;
         while (this.locations.length === 0) {
             const {opening} = this;
             if (!opening) {
-                this.opening = {timeoutMs, signal: options.signal, done: this.openAll(options).finally(() => (this.opening = undefined))};
+                this.opening = {
+                    timeoutMs,
+                    signal: options.signal,
+                    done: this.openAll(options).finally(() => (this.opening = undefined)),
+                };
                 await this.opening.done;
             } else {
                 const waitMs = timeoutMs === opening.timeoutMs ? Infinity : Math.max(1, deadline - now());
-                await waitUntilSettled(context, opening.done, waitMs, options.signal,
-                    {status: "DEADLINE_EXCEEDED", text: `timed out waiting for another call to open ${this.name}; nothing was changed`});
-                if (!opening.signal?.aborted && timeoutMs <= opening.timeoutMs)
-                    await opening.done;
+                await waitUntilSettled(context, opening.done, waitMs, options.signal, {
+                    status: "DEADLINE_EXCEEDED",
+                    text: `timed out waiting for another call to open ${this.name}; nothing was changed`,
+                });
+                if (!opening.signal?.aborted && timeoutMs <= opening.timeoutMs) await opening.done;
             }
         }
     }
@@ -100,23 +125,24 @@ export abstract class BackingRegions {
     /** Drops the cached locations, because this one is stale or its part was full. */
     invalidate(location: PartLocation): void {
         this.suspects.add(location.first);
-        if (this.locations.includes(location))
-            this.locations = [];
+        if (this.locations.includes(location)) this.locations = [];
     }
 
     /** Grows a full part by half, unless it has changed meanwhile. */
     async grow({entry}: PartLocation, options: CallOptions): Promise<void> {
-        const isUnchanged = async () => hasEntry(await this.access.regions(options).entries(), entry), {name, length} = entry;
+        const isUnchanged = async () => hasEntry(await this.access.regions(options).entries(), entry),
+            {name, length} = entry;
         try {
             if (await isUnchanged())
-                await growRegion(this.access, name, roundUp(length * 3n / 2n, BLOCK_BYTES), options, true);
+                await growRegion(this.access, name, roundUp((length * 3n) / 2n, BLOCK_BYTES), options, true);
         } catch (cause) {
-            if (!await isUnchanged())
-                return;
-            if (!hasStatus(cause, "RESOURCE_EXHAUSTED"))
-                throw cause;
-            throw new McompError({status: "RESOURCE_EXHAUSTED", cause,
-                text: `${this.name} is full, and its region ${name} of ${length} bytes cannot grow: ${cause.message}`});
+            if (!(await isUnchanged())) return;
+            if (!hasStatus(cause, "RESOURCE_EXHAUSTED")) throw cause;
+            throw new McompError({
+                status: "RESOURCE_EXHAUSTED",
+                cause,
+                text: `${this.name} is full, and its region ${name} of ${length} bytes cannot grow: ${cause.message}`,
+            });
         }
     }
 }

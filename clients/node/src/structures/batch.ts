@@ -7,16 +7,23 @@ import {operationName} from "../base/hooks.js";
 import {type CallOptions, PlainCall} from "../conn/call.js";
 import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
 import {DictPutSchema, DictRemoveSchema, type Part, type Response} from "../gen/mcomp_pb.js";
-import {BatchItems, type BatchKind, type Content, decodeValues, encodeBatchHead, type ItemValue} from "../wire/batches.js";
+import {
+    BatchItems,
+    type BatchKind,
+    type Content,
+    decodeValues,
+    encodeBatchHead,
+    type ItemValue,
+} from "../wire/batches.js";
 import type {PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {awaitAll, type StepOp, type Structure} from "./structure.js";
 import {VALUE_DECODER} from "./values.js";
 
-const KEYS_MAX = 1024;        // in one request
+const KEYS_MAX = 1024; // in one request
 const KEY_BYTES_MAX = 1024;
 const VALUE_BYTES_MAX = 4000; // longer values need a step
-const SAFE_BYTES = 60000;     // a request of this length fits any node's max_message
+const SAFE_BYTES = 60000; // a request of this length fits any node's max_message
 
 /** The progress that one request has made. */
 interface Progress {
@@ -26,14 +33,20 @@ interface Progress {
     readonly needsStep: boolean;
 }
 
-/** One batch request. A change is like a plain write: it has no session, so it is not repeated after a lost response unless `retryWrites` is set. */
+/** One batch request. A change is like a plain write: it has no session, so it is not repeated after a lost response
+ *  unless `retryWrites` is set. */
 class BatchPiece extends Piece {
     readonly bytes: number;
     readonly mayRepeat: boolean;
     progress: Progress | undefined;
 
-    constructor(owner: PieceOwner, private readonly batch: Batch, private readonly part: Part, private readonly indexes: readonly number[],
-        private readonly data: Uint8Array) {
+    constructor(
+        owner: PieceOwner,
+        private readonly batch: Batch,
+        private readonly part: Part,
+        private readonly indexes: readonly number[],
+        private readonly data: Uint8Array,
+    ) {
         super(owner);
         this.bytes = data.length;
         this.mayRepeat = batch.kind === "dictGetMany";
@@ -44,7 +57,10 @@ class BatchPiece extends Piece {
     }
 
     encode(id: number, timeoutMs: number): Frame {
-        return {head: encodeBatchHead(id, timeoutMs, this.batch.kind, this.part, this.batch.expireMs, this.bytes), data: this.data};
+        return {
+            head: encodeBatchHead(id, timeoutMs, this.batch.kind, this.part, this.batch.expireMs, this.bytes),
+            data: this.data,
+        };
     }
 
     take({result}: Response): boolean {
@@ -55,7 +71,13 @@ class BatchPiece extends Piece {
 
 /** The call for one request that changes keys. As for a step, its error reports one outcome for the whole part. */
 class ChangeCall extends PlainCall {
-    constructor(context: Context, options: CallOptions, defaultMs: number, private readonly part: Part, operation: string) {
+    constructor(
+        context: Context,
+        options: CallOptions,
+        defaultMs: number,
+        private readonly part: Part,
+        operation: string,
+    ) {
         super(context, options, defaultMs, [{address: part.address, length: Number(part.length)}], operation);
     }
 
@@ -75,13 +97,20 @@ export class Batch {
     private readonly longValues = new Set<number>();
 
     /** `expireMs` is that of DictPutMany. */
-    constructor(private readonly store: Structure, readonly kind: BatchKind, readonly expireMs = 0n) {}
+    constructor(
+        private readonly store: Structure,
+        readonly kind: BatchKind,
+        readonly expireMs = 0n,
+    ) {}
 
     /** Adds a key, with a value if this is a put. Errors: INVALID_ARGUMENT. */
     add(key: Content, value?: ItemValue): void {
         const {items} = this;
         if (key.length === 0 || key.length > KEY_BYTES_MAX)
-            throw fail("INVALID_ARGUMENT", `key ${items.count} of the batch has ${key.length} bytes: keys have 1 to ${KEY_BYTES_MAX} bytes`);
+            throw fail(
+                "INVALID_ARGUMENT",
+                `key ${items.count} of the batch has ${key.length} bytes: keys have 1 to ${KEY_BYTES_MAX} bytes`,
+            );
         if (!value) {
             items.addKey(key);
             return;
@@ -96,70 +125,100 @@ export class Batch {
 
     async run(options: CallOptions): Promise<void> {
         let pending: number[] = [];
-        for (let index = 0; index < this.items.count; index++)
-            pending.push(index);
+        for (let index = 0; index < this.items.count; index++) pending.push(index);
         while (pending.length > 0) {
             const locations = await this.store.locateAll(options);
-            pending = locations.length === 1 ? await this.runOnPart(locations[0]!, pending, options)
-                : (await awaitAll([...this.groupByPart(locations, pending)].map(([location, indexes]) => this.runOnPart(location, indexes, options)))).flat();
+            pending =
+                locations.length === 1
+                    ? await this.runOnPart(locations[0]!, pending, options)
+                    : (
+                          await awaitAll(
+                              [...this.groupByPart(locations, pending)].map(([location, indexes]) =>
+                                  this.runOnPart(location, indexes, options),
+                              ),
+                          )
+                      ).flat();
         }
     }
 
     private groupByPart(locations: readonly PartLocation[], indexes: readonly number[]): Map<PartLocation, number[]> {
         const groups = new Map<PartLocation, number[]>();
         for (const index of indexes) {
-            const location = findPart(locations, this.items.hashOf(index))!, group = groups.get(location);
-            if (group)
-                group.push(index);
-            else
-                groups.set(location, [index]);
+            const location = findPart(locations, this.items.hashOf(index))!,
+                group = groups.get(location);
+            if (group) group.push(index);
+            else groups.set(location, [index]);
         }
         return groups;
     }
 
     /** Processes these items in order. Returns those that remain if the part has moved or been split. */
-    private async runOnPart(location: PartLocation, indexes: readonly number[], options: CallOptions): Promise<number[]> {
-        for (let at = 0; at < indexes.length;) {
+    private async runOnPart(
+        location: PartLocation,
+        indexes: readonly number[],
+        options: CallOptions,
+    ): Promise<number[]> {
+        for (let at = 0; at < indexes.length; ) {
             const count = this.countFitting(location, indexes, at);
             let progress: Progress = {done: 0, needsStep: true};
             try {
                 if (count > 0)
-                    progress = await this.send(location, count === indexes.length ? indexes : indexes.slice(at, at + count), options);
+                    progress = await this.send(
+                        location,
+                        count === indexes.length ? indexes : indexes.slice(at, at + count),
+                        options,
+                    );
             } catch (error) {
                 this.store.invalidateIfMoved(location, error);
                 return indexes.slice(at);
             }
             at += progress.done;
-            if (progress.needsStep && at < indexes.length && (await this.store.step(this.stepFor(indexes[at++]!), options)).found)
+            if (
+                progress.needsStep &&
+                at < indexes.length &&
+                (await this.store.step(this.stepFor(indexes[at++]!), options)).found
+            )
                 this.found++;
         }
         return [];
     }
 
-    /** Returns how many items from position `from` on go into one request. Returns 0 only if the first has a long value. */
+    /** Returns how many items from position `from` on go into one request. Returns 0 only if the first has a long
+     *  value. */
     private countFitting({node}: PartLocation, indexes: readonly number[], from: number): number {
-        const {context} = this.store.access, {longValues, items} = this, end = Math.min(indexes.length, from + KEYS_MAX);
-        let at = from, left = Math.min(context.config.maxMessage, Number(context.conn(node).hello?.maxMessage ?? SAFE_BYTES));
+        const {context} = this.store.access,
+            {longValues, items} = this,
+            end = Math.min(indexes.length, from + KEYS_MAX);
+        let at = from,
+            left = Math.min(context.config.maxMessage, Number(context.conn(node).hello?.maxMessage ?? SAFE_BYTES));
         for (; at < end && !(longValues.size > 0 && longValues.has(indexes[at]!)); at++) {
             left -= items.bytesOf(indexes[at]!);
-            if (left < 0 && at > from)
-                break;
+            if (left < 0 && at > from) break;
         }
         return at - from;
     }
 
-    private async send({node, part}: PartLocation, indexes: readonly number[], options: CallOptions): Promise<Progress> {
-        const {access} = this.store, {context, defaultMs} = access, operation = operationName(this.kind);
+    private async send(
+        {node, part}: PartLocation,
+        indexes: readonly number[],
+        options: CallOptions,
+    ): Promise<Progress> {
+        const {access} = this.store,
+            {context, defaultMs} = access,
+            operation = operationName(this.kind);
         access.checkOpen();
-        const call = this.kind === "dictGetMany" ? new PlainCall(context, options, defaultMs, [], operation)
-            : new ChangeCall(context, options, defaultMs, part, operation);
+        const call =
+            this.kind === "dictGetMany"
+                ? new PlainCall(context, options, defaultMs, [], operation)
+                : new ChangeCall(context, options, defaultMs, part, operation);
         const piece = new BatchPiece(call, this, part, indexes, this.items.select(indexes));
         call.add(node, piece);
         await call.run();
         return piece.progress!;
     }
 
-    /** Records the response to a request for these items. Returns undefined if it is malformed, or would lead to an endless loop. */
+    /** Records the response to a request for these items. Returns undefined if it is malformed, or would lead to an
+     *  endless loop. */
     takeResult(result: Response["result"], indexes: readonly number[]): Progress | undefined {
         if (result.case === "dictPutMany" || result.case === "dictRemoveMany") {
             const {done, found, needsStep} = result.value;
@@ -167,10 +226,8 @@ export class Batch {
             return done <= indexes.length && (done > 0 || needsStep) ? result.value : undefined;
         }
         const values = result.case === "dictGetMany" ? decodeValues(result.value, VALUE_DECODER) : [];
-        if (values.length === 0 || values.length > indexes.length)
-            return undefined;
-        for (let i = 0; i < values.length; i++)
-            this.values[indexes[i]!] = values[i];
+        if (values.length === 0 || values.length > indexes.length) return undefined;
+        for (let i = 0; i < values.length; i++) this.values[indexes[i]!] = values[i];
         return {done: values.length, needsStep: false};
     }
 

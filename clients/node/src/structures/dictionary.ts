@@ -1,12 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See docs/use/dictionaries.md.
+// Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See
+// docs/use/dictionaries.md.
 import {create} from "@bufbuild/protobuf";
 import {backoff, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {type Integer, toBigInt} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
-import {type Allowance as AllowanceMessage, type DictAllow, type DictEntry, type DictGetResult, type DictPut, DictAddSchema, DictAllowSchema, DictCheckSchema,
-    DictRemoveSchema, DictRenewSchema, Refusal, type StepResult} from "../gen/mcomp_pb.js";
+import {
+    type Allowance as AllowanceMessage,
+    type DictAllow,
+    type DictEntry,
+    type DictGetResult,
+    type DictPut,
+    DictAddSchema,
+    DictAllowSchema,
+    DictCheckSchema,
+    DictRemoveSchema,
+    DictRenewSchema,
+    Refusal,
+    type StepResult,
+} from "../gen/mcomp_pb.js";
 import type {Content} from "../wire/batches.js";
 import {Batch} from "./batch.js";
 import type {DictionaryStore} from "./entries.js";
@@ -16,17 +29,19 @@ import {type StepOp, StepRefusedError} from "./structure.js";
 import {queueUpdate} from "./update_queue.js";
 import {decode, decodeText, encode, encodeInPlace, encodeText, isAscii} from "./values.js";
 
-const UPDATE_PAUSE_MS = 1, UPDATE_PAUSE_MAX_MS = 50; // first and longest pause between the attempts of update()
+const UPDATE_PAUSE_MS = 1,
+    UPDATE_PAUSE_MAX_MS = 50; // first and longest pause between the attempts of update()
 
 /** A dictionary key: a string, or bytes if the dictionary was opened with `keys: "bytes"`. */
 export type Key = string | Uint8Array;
 
 /** Options of {@link Grid.dict} and {@link Grid.cache}. */
 export interface DictionaryOptions {
-    /** Initial size in bytes of a new dictionary, across all its nodes. A dictionary grows by itself. A cache keeps its size, by default a sixteenth of the
-     *  node's free memory, from 1 to 256 MiB. */
+    /** Initial size in bytes of a new dictionary, across all its nodes. A dictionary grows by itself. A cache keeps its
+     *  size, by default a sixteenth of the node's free memory, from 1 to 256 MiB. */
     readonly size?: Integer | undefined;
-    /** Number of nodes to spread a new dictionary over, for more throughput. An entry's key determines its node. Default 1. */
+    /** Number of nodes to spread a new dictionary over, for more throughput. An entry's key determines its node.
+     *  Default 1. */
     readonly nodes?: number | "all" | undefined;
     /** Time to live, in milliseconds, of entries stored through this object. Default: no expiry. */
     readonly expireMs?: number | undefined;
@@ -81,8 +96,8 @@ export interface Entry<Value = unknown> {
 export interface LimiterOptions {
     /** Length of a period in milliseconds. Default 1000. */
     readonly perMs?: number | undefined;
-    /** Allow at most the limit in any period. Otherwise the limiter is a token bucket: the limit is the average for a period, and up to twice as many may be
-     *  allowed within one. */
+    /** Allow at most the limit in any period. Otherwise the limiter is a token bucket: the limit is the average for a
+     *  period, and up to twice as many may be allowed within one. */
     readonly strict?: boolean | undefined;
     /** As in {@link DictionaryOptions}. */
     readonly nodes?: number | "all" | undefined;
@@ -94,7 +109,8 @@ export interface Allowance {
     readonly allowed: boolean;
     /** Number of further requests that are allowed right now. */
     readonly left: number;
-    /** Milliseconds until a denied request would be allowed, unless other clients use up the quota first. 0 if it was allowed. */
+    /** Milliseconds until a denied request would be allowed, unless other clients use up the quota first. 0 if it was
+     *  allowed. */
     readonly retryAfterMs: number;
 }
 
@@ -102,8 +118,7 @@ export interface Allowance {
 
 /** Validates a duration and rounds it up. Returns 0n, which means no expiry, for undefined. */
 function toDurationMs(ms: number | undefined, what = "expireMs"): bigint {
-    if (ms === undefined)
-        return 0n;
+    if (ms === undefined) return 0n;
     if (!(ms > 0 && ms < Infinity))
         throw fail("INVALID_ARGUMENT", `${what} = ${ms} is not a valid duration: use milliseconds, more than 0`);
     return BigInt(Math.ceil(ms));
@@ -111,10 +126,8 @@ function toDurationMs(ms: number | undefined, what = "expireMs"): bigint {
 
 /** A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8. */
 function encodeKey(entries: DictionaryStore, key: Key): Uint8Array {
-    if (typeof key === "string" && !entries.binary)
-        return encodeText(key, "the key");
-    if (key instanceof Uint8Array && (entries.binary || typeof decodeText(key) !== "string"))
-        return Buffer.from(key);
+    if (typeof key === "string" && !entries.binary) return encodeText(key, "the key");
+    if (key instanceof Uint8Array && (entries.binary || typeof decodeText(key) !== "string")) return Buffer.from(key);
     throw new TypeError(`keys of ${entries.name} are ${entries.binary ? "Uint8Arrays" : "strings"}`);
 }
 
@@ -133,13 +146,20 @@ function listKeys<K extends Key>(keys: Iterable<K>): K[] {
 function toVersion(version: Integer): bigint {
     const exact = toBigInt(version, "the version");
     if (BigInt.asUintN(64, exact) !== exact)
-        throw fail("INVALID_ARGUMENT", `${exact} is not a version: use one that entry() has returned, or 0n for a missing key`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `${exact} is not a version: use one that entry() has returned, or 0n for a missing key`,
+        );
     return exact;
 }
 
 function toCondition({ifAbsent, ifPresent, ifVersion}: SetOptions): DictPut["only"] {
     if (ifVersion === undefined)
-        return ifAbsent ? {case: "ifAbsent", value: true} : ifPresent ? {case: "ifPresent", value: true} : {case: undefined};
+        return ifAbsent
+            ? {case: "ifAbsent", value: true}
+            : ifPresent
+              ? {case: "ifPresent", value: true}
+              : {case: undefined};
     if (ifAbsent || ifPresent)
         throw fail("INVALID_ARGUMENT", "ifVersion cannot be combined with ifAbsent or ifPresent: use one condition");
     const version = toVersion(ifVersion);
@@ -152,14 +172,15 @@ function toTtlMs({leftMs}: DictEntry): number {
 
 // ---- dictionaries ----
 
-/** A key-value store in the grid, shared by clients in all languages. Open one with {@link Grid.dict} or {@link Grid.cache}. It has the methods of a `Map`, but
- *  they return promises, and {@link count} replaces `size`.
+/** A key-value store in the grid, shared by clients in all languages. Open one with {@link Grid.dict} or {@link
+ *  Grid.cache}. It has the methods of a `Map`, but they return promises, and {@link count} replaces `size`.
  *
- *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, up to 1 MiB. Reads return a copy: to change a value, store it again.
- *  Integers have 64 bits; those beyond 2^53 are returned as bigints, even inside objects and arrays. Maps, Sets and Dates are rejected.
+ *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, up to 1 MiB. Reads return a
+ *  copy: to change a value, store it again. Integers have 64 bits; those beyond 2^53 are returned as bigints, even
+ *  inside objects and arrays. Maps, Sets and Dates are rejected.
  *
- *  Each single-key method is atomic and is never applied twice, even if a server is killed. Errors: McompError, whose `isOutcomeUnknown` shows whether the
- *  change may have been applied; TypeError for keys and values of other types. */
+ *  Each single-key method is atomic and is never applied twice, even if a server is killed. Errors: McompError, whose
+ *  `isOutcomeUnknown` shows whether the change may have been applied; TypeError for keys and values of other types. */
 export class Dictionary<Value = unknown, K extends Key = string> {
     /** @internal Use {@link Grid.dict} or {@link Grid.cache}. */
     constructor(private readonly store: DictionaryStore) {}
@@ -173,21 +194,29 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     private translateRefusal(key: K, error: unknown): unknown {
-        if (!(error instanceof StepRefusedError))
-            return error;
-        return error.refusal === Refusal.RANGE ? fail("INVALID_ARGUMENT", `the sum at ${String(key)} does not fit into 64 bits; nothing was changed`)
-            : fail("FAILED_PRECONDITION", `the value at ${String(key)} is not a number of this type; nothing was changed`);
+        if (!(error instanceof StepRefusedError)) return error;
+        return error.refusal === Refusal.RANGE
+            ? fail("INVALID_ARGUMENT", `the sum at ${String(key)} does not fit into 64 bits; nothing was changed`)
+            : fail(
+                  "FAILED_PRECONDITION",
+                  `the value at ${String(key)} is not a number of this type; nothing was changed`,
+              );
     }
 
     private lookUp(key: K, options: CallOptions): Promise<DictGetResult> {
         const encodedKey = encodeKey(this.store, key);
-        return this.store.query<DictGetResult>(({part}) => ({case: "dictGet", value: {part, key: encodedKey}}), "dictGet", options, encodedKey);
+        return this.store.query<DictGetResult>(
+            ({part}) => ({case: "dictGet", value: {part, key: encodedKey}}),
+            "dictGet",
+            options,
+            encodedKey,
+        );
     }
 
     /** Returns the key's value, or undefined if the key does not exist. */
     async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
         const {entry} = await this.lookUp(key, options);
-        return entry && decode(entry.value) as Value;
+        return entry && (decode(entry.value) as Value);
     }
 
     /** Returns the key's value with its version and time to live, or undefined if the key does not exist. */
@@ -204,25 +233,32 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Returns true if the key exists. */
     async has(key: K, options: CallOptions = {}): Promise<boolean> {
-        return await this.get(key, options) !== undefined;
+        return (await this.get(key, options)) !== undefined;
     }
 
-    /** Stores a value, replacing any existing one. Returns false if `ifAbsent`, `ifPresent` or `ifVersion` prevented that. */
+    /** Stores a value, replacing any existing one. Returns false if `ifAbsent`, `ifPresent` or `ifVersion` prevented
+     *  that. */
     async set(key: K, value: Value, options: SetOptions = {}): Promise<boolean> {
         try {
             await this.store.step(this.putStep(key, value, options), options);
             return true;
         } catch (error) {
-            if (error instanceof StepRefusedError)
-                return false;
+            if (error instanceof StepRefusedError) return false;
             throw error;
         }
     }
 
     private putStep(key: K, value: Value, options: SetOptions): StepOp {
         const {expireMs = this.store.expireMs, keepExpiry} = options;
-        const put: DictPut = {$typeName: "mcomp.v1.DictPut", key: encodeKey(this.store, key), value: {$typeName: "mcomp.v1.Value", value: encode(value)},
-            expireMs: toDurationMs(expireMs), only: toCondition(options), wantBefore: false}; // a literal, because create() would dominate the cost of set()
+        // a literal, because create() would dominate the cost of set()
+        const put: DictPut = {
+            $typeName: "mcomp.v1.DictPut",
+            key: encodeKey(this.store, key),
+            value: {$typeName: "mcomp.v1.Value", value: encode(value)},
+            expireMs: toDurationMs(expireMs),
+            only: toCondition(options),
+            wantBefore: false,
+        };
         return {case: keepExpiry ? "dictPutKeepExpiry" : "dictPut", value: put};
     }
 
@@ -230,7 +266,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return {structure: this.store, step, text: `${String(key)} of ${this.store.name}`, value, hasVersion};
     }
 
-    /** @internal Returns the transaction step for set(). The next three methods do the same for add(), delete() and Transaction.check(). */
+    /** @internal Returns the transaction step for set(). The next three methods do the same for add(), delete() and
+     *  Transaction.check(). */
     setStep(key: K, value: Value, options: SetOptions): StepItem {
         return this.toItem(key, this.putStep(key, value, options), () => true, options.ifVersion !== undefined);
     }
@@ -240,14 +277,19 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         const amount = encode(delta);
         if (amount?.case !== "integer" && amount?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
-        const add = create(DictAddSchema, {key: encodeKey(this.store, key), delta: amount, expireMs: toDurationMs(expireMs)});
+        const add = create(DictAddSchema, {
+            key: encodeKey(this.store, key),
+            delta: amount,
+            expireMs: toDurationMs(expireMs),
+        });
         return this.toItem(key, {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, ({sum}) => decode(sum));
     }
 
     /** @internal */
     deleteStep(key: K, {ifVersion}: DeleteOptions): StepItem {
         const version = ifVersion === undefined ? undefined : toVersion(ifVersion);
-        if (version === 0n) // for DictRemove, 0 means any version
+        if (version === 0n)
+            // for DictRemove, 0 means any version
             return {...this.checkStep(key, 0n), value: () => false};
         const remove = create(DictRemoveSchema, {key: encodeKey(this.store, key), ifVersion: version});
         return this.toItem(key, {case: "dictRemove", value: remove}, ({found}) => found, version !== undefined);
@@ -264,47 +306,82 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return (await this.store.tryStep(this.deleteStep(key, options).step, options))?.found ?? false;
     }
 
-    /** Replaces a value with the result of `change`, which gets undefined if the key does not exist. Returns the new value. If another client changes the entry
-     *  meanwhile, `change` is called again. The entry keeps its expiry unless `expireMs` is given. A grid handle's updates of one key run one
-     *  after another, so `change` must not update the same key. Errors: ABORTED if conflicts last until the timeout. */
-    async update(key: K, change: (value: Value | undefined) => Value | PromiseLike<Value>, options: ExpireOptions = {}): Promise<Value> {
-        const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options, deadline = now() + checkTimeout(timeoutMs);
-        return await queueUpdate(this.store.access.context, this.store.name, encodeKey(this.store, key), timeoutMs, signal, async () => {
-            for (let attempts = 1; ; attempts++) {
-                const entry = await this.entry(key, options), value = await change(entry?.value);
-                if (await this.set(key, value, {timeoutMs, signal, expireMs, ifVersion: entry?.version ?? 0n, keepExpiry: entry && expireMs === undefined}))
-                    return value;
-                if (now() >= deadline)
-                    throw fail("ABORTED", `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`);
-                await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
-            }
-        });
+    /** Replaces a value with the result of `change`, which gets undefined if the key does not exist. Returns the new
+     *  value. If another client changes the entry meanwhile, `change` is called again. The entry keeps its expiry
+     *  unless `expireMs` is given. A grid handle's updates of one key run one after another, so `change` must not
+     *  update the same key. Errors: ABORTED if conflicts last until the timeout. */
+    async update(
+        key: K,
+        change: (value: Value | undefined) => Value | PromiseLike<Value>,
+        options: ExpireOptions = {},
+    ): Promise<Value> {
+        const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options,
+            deadline = now() + checkTimeout(timeoutMs);
+        return await queueUpdate(
+            this.store.access.context,
+            this.store.name,
+            encodeKey(this.store, key),
+            timeoutMs,
+            signal,
+            async () => {
+                for (let attempts = 1; ; attempts++) {
+                    const entry = await this.entry(key, options),
+                        value = await change(entry?.value);
+                    if (
+                        await this.set(key, value, {
+                            timeoutMs,
+                            signal,
+                            expireMs,
+                            ifVersion: entry?.version ?? 0n,
+                            keepExpiry: entry && expireMs === undefined,
+                        })
+                    )
+                        return value;
+                    if (now() >= deadline)
+                        throw fail(
+                            "ABORTED",
+                            `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`,
+                        );
+                    await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
+                }
+            },
+        );
     }
 
-    /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the value. */
+    /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the
+     *  value. */
     async pop(key: K, options: CallOptions = {}): Promise<Value | undefined> {
         const remove = create(DictRemoveSchema, {key: encodeKey(this.store, key), wantBefore: true});
         const {found, entry} = await this.applyStep(key, {case: "dictRemove", value: remove}, options);
-        return found ? decode(entry?.value) as Value : undefined;
+        return found ? (decode(entry?.value) as Value) : undefined;
     }
 
-    /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. With `ifPresent`, a missing key stays missing
-     *  and the result is undefined. Errors: FAILED_PRECONDITION if the value is not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the
-     *  sum overflows 64 bits. */
+    /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. With
+     *  `ifPresent`, a missing key stays missing and the result is undefined. Errors: FAILED_PRECONDITION if the value
+     *  is not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the sum overflows 64 bits. */
     add(key: K, delta?: Integer, options?: ExpireOptions & {readonly ifPresent?: false | undefined}): Promise<Integer>;
     add(key: K, delta: Integer | undefined, options: AddOptions): Promise<Integer | undefined>;
-    async add(key: K, delta: Integer = 1, {expireMs = this.store.expireMs, ifPresent, ...options}: AddOptions = {}): Promise<Integer | undefined> {
-        const value = encode(delta), encodedKey = encodeKey(this.store, key), ttlMs = toDurationMs(expireMs);
+    async add(
+        key: K,
+        delta: Integer = 1,
+        {expireMs = this.store.expireMs, ifPresent, ...options}: AddOptions = {},
+    ): Promise<Integer | undefined> {
+        const value = encode(delta),
+            encodedKey = encodeKey(this.store, key),
+            ttlMs = toDurationMs(expireMs);
         if (value?.case !== "integer" && value?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
-        for (let amount = value; ; amount = {case: "real", value: Number(delta)}) { // retries as floating point, so that 1 can be added to 0.5
+        // retries as floating point, so that 1 can be added to 0.5
+        for (let amount = value; ; amount = {case: "real", value: Number(delta)}) {
             const add = create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs});
             try {
-                return decode((await this.store.step({case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, options)).sum) as Integer;
+                return decode(
+                    (await this.store.step({case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, options))
+                        .sum,
+                ) as Integer;
             } catch (error) {
                 const refusal = error instanceof StepRefusedError ? error.refusal : undefined;
-                if (refusal === Refusal.ABSENT)
-                    return undefined;
+                if (refusal === Refusal.ABSENT) return undefined;
                 if (refusal !== Refusal.TYPE || amount.case === "real" || typeof delta === "bigint")
                     throw this.translateRefusal(key, error);
             }
@@ -312,15 +389,25 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     /** Sets an entry to expire `expireMs` from now. Returns its value, or undefined if the key does not exist. */
-    async renew(key: K, expireMs: number | undefined = this.store.expireMs, options: CallOptions = {}): Promise<Value | undefined> {
+    async renew(
+        key: K,
+        expireMs: number | undefined = this.store.expireMs,
+        options: CallOptions = {},
+    ): Promise<Value | undefined> {
         const renew = create(DictRenewSchema, {key: encodeKey(this.store, key), expireMs: toDurationMs(expireMs)});
         const {found, entry} = await this.applyStep(key, {case: "dictRenew", value: renew}, options);
-        return found ? decode(entry?.value) as Value : undefined;
+        return found ? (decode(entry?.value) as Value) : undefined;
     }
 
     /** Removes a key's expiry, also in a dictionary with a default `expireMs`. Returns true if the key exists. */
     async persist(key: K, options: CallOptions = {}): Promise<boolean> {
-        return (await this.applyStep(key, {case: "dictRenew", value: create(DictRenewSchema, {key: encodeKey(this.store, key)})}, options)).found;
+        return (
+            await this.applyStep(
+                key,
+                {case: "dictRenew", value: create(DictRenewSchema, {key: encodeKey(this.store, key)})},
+                options,
+            )
+        ).found;
     }
 
     /** Returns the number of entries that have not expired. */
@@ -328,45 +415,50 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return await this.store.count(options);
     }
 
-    /** Removes all keys, atomically in each part of the dictionary. Keys that other clients add meanwhile may remain. */
+    /** Removes all keys, atomically in each part of the dictionary. Keys that other clients add meanwhile may
+     *  remain. */
     async clear(options: CallOptions = {}): Promise<void> {
         try {
             await this.store.clear(options);
         } catch (error) {
-            if (!hasStatus(error, "UNIMPLEMENTED"))
-                throw error;
-            for await (const [key] of this.scan(true, undefined, options)) // nodes of version 0.3 can only remove single keys
+            if (!hasStatus(error, "UNIMPLEMENTED")) throw error;
+            // nodes of version 0.3 can only remove single keys
+            for await (const [key] of this.scan(true, undefined, options))
                 await this.delete(key, {timeoutMs: options.timeoutMs, signal: options.signal});
         }
     }
 
     // ---- batches ----
 
-    /** Returns the values of those keys that exist, with one round trip for each node. Each key is read atomically, but not all at the same instant. */
+    /** Returns the values of those keys that exist, with one round trip for each node. Each key is read atomically, but
+     *  not all at the same instant. */
     async getMany(keys: Iterable<K>, options: CallOptions = {}): Promise<Map<K, Value>> {
-        const list = listKeys(keys), batch = new Batch(this.store, "dictGetMany"), found = new Map<K, Value>();
-        for (const key of list)
-            batch.add(encodeBatchKey(this.store, key));
+        const list = listKeys(keys),
+            batch = new Batch(this.store, "dictGetMany"),
+            found = new Map<K, Value>();
+        for (const key of list) batch.add(encodeBatchKey(this.store, key));
         await batch.run(options);
         for (let i = 0; i < list.length; i++) {
-            if (batch.values[i] !== undefined)
-                found.set(list[i]!, batch.values[i] as Value);
+            if (batch.values[i] !== undefined) found.set(list[i]!, batch.values[i] as Value);
         }
         return found;
     }
 
-    /** Stores the entries of a Map, an array of pairs or a plain object, with one round trip for each node. If a key repeats, its last value wins.
+    /** Stores the entries of a Map, an array of pairs or a plain object, with one round trip for each node. If a key
+     *  repeats, its last value wins.
      *
-     *  All entries are validated first. After any other error, some may have been stored. If a response is lost, the call fails with `isOutcomeUnknown`,
-     *  unless the grid has `retryWrites`. */
-    async setMany(entries: Iterable<readonly [K, Value]> | (K extends string ? Readonly<Record<string, Value>> : never), options: ExpireOptions = {})
-        : Promise<void> {
-        const {expireMs = this.store.expireMs} = options, batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
+     *  All entries are validated first. After any other error, some may have been stored. If a response is lost, the
+     *  call fails with `isOutcomeUnknown`, unless the grid has `retryWrites`. */
+    async setMany(
+        entries: Iterable<readonly [K, Value]> | (K extends string ? Readonly<Record<string, Value>> : never),
+        options: ExpireOptions = {},
+    ): Promise<void> {
+        const {expireMs = this.store.expireMs} = options,
+            batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
         if (typeof entries !== "object" || entries === null)
             throw new TypeError("pass the entries as a Map, an array of [key, value] pairs, or an object");
         for (const entry of (Symbol.iterator in entries ? entries : Object.entries(entries)) as Iterable<unknown>) {
-            if (!Array.isArray(entry))
-                throw new TypeError("each entry must be a pair [key, value]");
+            if (!Array.isArray(entry)) throw new TypeError("each entry must be a pair [key, value]");
             batch.add(encodeBatchKey(this.store, entry[0] as Key), encodeInPlace(entry[1]));
         }
         await batch.run(options);
@@ -375,45 +467,53 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Removes keys, and returns how many of them existed. Errors are as for {@link setMany}. */
     async deleteMany(keys: Iterable<K>, options: CallOptions = {}): Promise<number> {
         const batch = new Batch(this.store, "dictRemoveMany");
-        for (const key of listKeys(keys))
-            batch.add(encodeBatchKey(this.store, key));
+        for (const key of listKeys(keys)) batch.add(encodeBatchKey(this.store, key));
         await batch.run(options);
         return batch.found;
     }
 
     // ---- iteration ----
 
-    private async *scan(onlyKeys: boolean, prefix: Key = "", options: CallOptions): AsyncGenerator<[K, Value], void, undefined> {
+    private async *scan(
+        onlyKeys: boolean,
+        prefix: Key = "",
+        options: CallOptions,
+    ): AsyncGenerator<[K, Value], void, undefined> {
         if (typeof prefix !== "string" && !(prefix instanceof Uint8Array))
             throw new TypeError("a prefix is a string or a Uint8Array");
-        for await (const entries of this.store.scan(onlyKeys, typeof prefix === "string" ? encodeText(prefix, "the prefix") : Buffer.from(prefix), options)) {
+        for await (const entries of this.store.scan(
+            onlyKeys,
+            typeof prefix === "string" ? encodeText(prefix, "the prefix") : Buffer.from(prefix),
+            options,
+        )) {
             for (const {key, value} of entries)
-                yield [(this.store.binary ? Buffer.from(key) : decodeText(key)) as K, (onlyKeys ? undefined : decode(value)) as Value];
+                yield [
+                    (this.store.binary ? Buffer.from(key) : decodeText(key)) as K,
+                    (onlyKeys ? undefined : decode(value)) as Value,
+                ];
         }
     }
 
-    /** Iterates over all entries, fetching about 64 KB per request. A key that exists throughout the scan is returned exactly once, even while other clients
-     *  change the dictionary. */
+    /** Iterates over all entries, fetching about 64 KB per request. A key that exists throughout the scan is returned
+     *  exactly once, even while other clients change the dictionary. */
     entries(options: ScanOptions = {}): AsyncGenerator<[K, Value], void, undefined> {
         return this.scan(false, options.prefix, options);
     }
 
     /** Iterates over all keys, with the guarantees of {@link entries}. */
     async *keys(options: ScanOptions = {}): AsyncGenerator<K, void, undefined> {
-        for await (const [key] of this.scan(true, options.prefix, options))
-            yield key;
+        for await (const [key] of this.scan(true, options.prefix, options)) yield key;
     }
 
     /** Iterates over all values, with the guarantees of {@link entries}. */
     async *values(options: ScanOptions = {}): AsyncGenerator<Value, void, undefined> {
-        for await (const [, value] of this.scan(false, options.prefix, options))
-            yield value;
+        for await (const [, value] of this.scan(false, options.prefix, options)) yield value;
     }
 
-    /** Calls `visit` for each entry, in the order of {@link entries}. If it returns a promise, that is awaited before the next call. */
+    /** Calls `visit` for each entry, in the order of {@link entries}. If it returns a promise, that is awaited before
+     *  the next call. */
     async forEach(visit: (value: Value, key: K, dictionary: this) => unknown, thisArg?: unknown): Promise<void> {
-        for await (const [key, value] of this.entries())
-            await visit.call(thisArg, value, key, this);
+        for await (const [key, value] of this.entries()) await visit.call(thisArg, value, key, this);
     }
 
     /** Supports `for await (const [key, value] of sessions)`. */
@@ -429,32 +529,59 @@ function toAllowance({allowed, left, retryAfterMs}: AllowanceMessage): Allowance
 /** A per-key rate limiter. Open one with {@link Grid.limiter}. */
 export class Limiter {
     /** @internal */
-    constructor(private readonly entries: DictionaryStore, private readonly limit: number, private readonly perMs: number, private readonly strict: boolean) {}
+    constructor(
+        private readonly entries: DictionaryStore,
+        private readonly limit: number,
+        private readonly perMs: number,
+        private readonly strict: boolean,
+    ) {}
 
     private request(key: string, count: number): DictAllow {
-        return create(DictAllowSchema, {key: encodeKey(this.entries, key), count, limit: this.limit, periodMs: toDurationMs(this.perMs, "perMs")});
+        return create(DictAllowSchema, {
+            key: encodeKey(this.entries, key),
+            count,
+            limit: this.limit,
+            periodMs: toDurationMs(this.perMs, "perMs"),
+        });
     }
 
     /** Counts `count` requests against the key's limit, if they are within it. */
     async allow(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
         try {
-            const {allowance} = await this.entries.step({case: this.strict ? "dictAllowStrict" : "dictAllow", value: this.request(key, count)}, options);
+            const {allowance} = await this.entries.step(
+                {case: this.strict ? "dictAllowStrict" : "dictAllow", value: this.request(key, count)},
+                options,
+            );
             return toAllowance(allowance!);
         } catch (error) {
             if (error instanceof StepRefusedError)
-                throw fail("FAILED_PRECONDITION", `the value at ${key} does not belong to a limiter; nothing was changed`);
+                throw fail(
+                    "FAILED_PRECONDITION",
+                    `the value at ${key} does not belong to a limiter; nothing was changed`,
+                );
             throw error;
         }
     }
 
     /** Returns whether {@link allow} would allow `count` requests. It counts nothing, so `left` includes them. */
     async peek(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
-        const allow = this.request(key, count), {entries, strict} = this;
-        return toAllowance(await entries.query(({part}) => ({case: "dictPeek", value: {part, allow, strict}}), "dictPeek", options, allow.key));
+        const allow = this.request(key, count),
+            {entries, strict} = this;
+        return toAllowance(
+            await entries.query(
+                ({part}) => ({case: "dictPeek", value: {part, allow, strict}}),
+                "dictPeek",
+                options,
+                allow.key,
+            ),
+        );
     }
 
     /** Forgets the key's requests, so that it has its whole limit again. */
     async reset(key: string, options: CallOptions = {}): Promise<void> {
-        await this.entries.step({case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.entries, key)})}, options);
+        await this.entries.step(
+            {case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.entries, key)})},
+            options,
+        );
     }
 }

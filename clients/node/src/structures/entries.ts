@@ -12,16 +12,22 @@ import {equalRange, PARTS_MAX} from "./parts.js";
 import {type StepOp, Structure} from "./structure.js";
 
 const PREFIX = "dict/"; // prefix of the region name
-const NAME_MAX = 55;    // maximum name length of a multi-node dictionary, so that all its region names fit
+const NAME_MAX = 55; // maximum name length of a multi-node dictionary, so that all its region names fit
 
 /** Validates the `nodes` option, and returns the number of nodes for a new dictionary. */
 function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): number {
     const all = grid.config.nodes.length;
     if (nodes !== "all" && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= Math.min(all, PARTS_MAX)))
-        throw fail("INVALID_ARGUMENT", `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`,
+        );
     const count = nodes === "all" ? Math.min(all, PARTS_MAX) : nodes;
     if (count > 1 && storedName(name).length > NAME_MAX)
-        throw fail("INVALID_ARGUMENT", `the name of a dictionary on several nodes has up to ${NAME_MAX} characters; a colon counts as two`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `the name of a dictionary on several nodes has up to ${NAME_MAX} characters; a colon counts as two`,
+        );
     return count;
 }
 
@@ -29,7 +35,12 @@ export class DictionaryStore extends Structure {
     readonly binary: boolean;
     readonly expireMs: number | undefined;
 
-    constructor(access: GridAccess, name: string, private readonly cache: boolean, {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions) {
+    constructor(
+        access: GridAccess,
+        name: string,
+        private readonly cache: boolean,
+        {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions,
+    ) {
         const parts = countNodes(access, name, nodes);
         super(access, name, PREFIX + name, size, {dict: {cache, parts}});
         this.binary = keys === "bytes";
@@ -37,11 +48,14 @@ export class DictionaryStore extends Structure {
     }
 
     protected override checkKind({dict}: OpenPartResult): void {
-        if (!dict)
-            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no dictionary`);
+        if (!dict) throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no dictionary`);
         if ((dict.options?.cache ?? false) !== this.cache)
-            throw fail("FAILED_PRECONDITION", this.cache ? `${this.name} is a dictionary and no cache: open it with grid.dict()`
-                : `${this.name} is a cache: open it with grid.cache()`);
+            throw fail(
+                "FAILED_PRECONDITION",
+                this.cache
+                    ? `${this.name} is a dictionary and no cache: open it with grid.dict()`
+                    : `${this.name} is a cache: open it with grid.cache()`,
+            );
     }
 
     async count(options: CallOptions): Promise<number> {
@@ -50,29 +64,40 @@ export class DictionaryStore extends Structure {
 
     /** Clears each part. Walking the hash ranges covers all keys even if a part is split meanwhile. */
     async clear(options: CallOptions): Promise<void> {
-        const step: StepOp = {case: "dictClear", value: create(DictClearSchema)}, {last} = equalRange(0, 1);
+        const step: StepOp = {case: "dictClear", value: create(DictClearSchema)},
+            {last} = equalRange(0, 1);
         let cleared!: HashRange;
         for (let hash = 0; hash <= last; hash = cleared.last + 1)
             await this.step(step, {...options, hash, onSend: (location) => (cleared = location)});
     }
 
-    /** Yields the entries whose keys start with `prefix` in batches, walking the hash ranges in order. The halves of a split part keep its slots, so both
-     *  continue at the same cursor. */
-    async *scan(onlyKeys: boolean, prefix: Buffer, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
-        for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop());) {
+    /** Yields the entries whose keys start with `prefix` in batches, walking the hash ranges in order. The halves of a
+     *  split part keep its slots, so both continue at the same cursor. */
+    async *scan(
+        onlyKeys: boolean,
+        prefix: Buffer,
+        options: CallOptions,
+    ): AsyncGenerator<DictScanResult["entries"], void, undefined> {
+        for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop()); ) {
             const {first, last, from} = range;
             let scanned: HashRange = range;
-            const {entries, next} = await this.query<DictScanResult>((location) => {
-                scanned = location;
-                return {case: "dictScan", value: {part: location.part, from, onlyKeys, prefix}};
-            }, "dictScan", options, first);
-            if (scanned.last < last)
-                pending.push({first: scanned.last + 1, last, from});
-            if (next > 0n)
-                pending.push({first, last: Math.min(last, scanned.last), from: next});
+            const {entries, next} = await this.query<DictScanResult>(
+                (location) => {
+                    scanned = location;
+                    return {case: "dictScan", value: {part: location.part, from, onlyKeys, prefix}};
+                },
+                "dictScan",
+                options,
+                first,
+            );
+            if (scanned.last < last) pending.push({first: scanned.last + 1, last, from});
+            if (next > 0n) pending.push({first, last: Math.min(last, scanned.last), from: next});
             const isWider = scanned.first < first || scanned.last > last; // a restore has undone a split
             const inRange = isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
-            yield prefix.length > 0 ? inRange.filter(({key}) => prefix.equals(key.subarray(0, prefix.length))) : inRange; // older nodes ignore the prefix
+            // older nodes ignore the prefix
+            yield prefix.length > 0
+                ? inRange.filter(({key}) => prefix.equals(key.subarray(0, prefix.length)))
+                : inRange;
         }
     }
 }

@@ -28,13 +28,15 @@ export interface DelayOptions extends CallOptions {
 
 /** Options of {@link Job.retry}. */
 export interface RetryOptions extends DelayOptions {
-    /** Why the attempt failed: a text, or whatever was thrown. If this was the job's last attempt, the first 1000 bytes become its {@link Job.error}. */
+    /** Why the attempt failed: a text, or whatever was thrown. If this was the job's last attempt, the first 1000 bytes
+     *  become its {@link Job.error}. */
     readonly error?: unknown;
 }
 
 /** Options of {@link Queue.take}. */
 export interface TakeOptions extends CallOptions {
-    /** Milliseconds to wait for a job, in addition to the usual timeout. Infinity waits indefinitely. The wait continues while the node is down. Default 0. */
+    /** Milliseconds to wait for a job, in addition to the usual timeout. Infinity waits indefinitely. The wait
+     *  continues while the node is down. Default 0. */
     readonly waitMs?: number | undefined;
 }
 
@@ -42,13 +44,20 @@ export interface TakeOptions extends CallOptions {
 export type JobState = "waiting" | "delayed" | "taken" | "failed";
 
 function stateOf({phase, dueMs}: JobMessage): JobState {
-    return phase === JobPhase.FAILED ? "failed" : phase === JobPhase.TAKEN ? "taken" : dueMs > 0n ? "delayed" : "waiting";
+    return phase === JobPhase.FAILED
+        ? "failed"
+        : phase === JobPhase.TAKEN
+          ? "taken"
+          : dueMs > 0n
+            ? "delayed"
+            : "waiting";
 }
 
-/** A job that this program has taken. Its lease is renewed, even while the event loop is blocked, until the job is done or released, the grid is closed, or the
- *  Job object is garbage collected.
+/** A job that this program has taken. Its lease is renewed, even while the event loop is blocked, until the job is done
+ *  or released, the grid is closed, or the Job object is garbage collected.
  *
- *  A job that was looked up or listed has no lease, and shows its state at that time. Only if it has failed can it be retried or completed. */
+ *  A job that was looked up or listed has no lease, and shows its state at that time. Only if it has failed can it be
+ *  retried or completed. */
 export class Job<Value = unknown> {
     /** The value passed to {@link Queue.put}. */
     readonly data: Value;
@@ -73,8 +82,8 @@ export class Job<Value = unknown> {
     readonly #signal: AbortSignal | undefined;
     readonly #releaseMs: number | undefined;
 
-    /** @internal Use {@link Queue}. `lease` is absent for a job that was looked up or listed. `signal` is the worker's abort signal. `releaseMs` is set
-     *  only by a {@link Worker}; see {@link Interruption}. */
+    /** @internal Use {@link Queue}. `lease` is absent for a job that was looked up or listed. `signal` is the worker's
+     *  abort signal. `releaseMs` is set only by a {@link Worker}; see {@link Interruption}. */
     constructor(store: QueueStore, found: JobMessage, lease?: Lease, signal?: AbortSignal, releaseMs?: number) {
         const {number, token, attempts, value, key, error, failedAtMs} = found;
         this.#store = store;
@@ -93,7 +102,8 @@ export class Job<Value = unknown> {
         this.data = decode(value) as Value;
     }
 
-    /** Fires when this program no longer holds the job, because the job has finished or another worker may have it. Pass it to calls that must stop then. */
+    /** Fires when this program no longer holds the job, because the job has finished or another worker may have it.
+     *  Pass it to calls that must stop then. */
     get lost(): AbortSignal {
         return this.#lease.lost.signal;
     }
@@ -107,13 +117,22 @@ export class Job<Value = unknown> {
     finishStep(retry?: Retry): StepItem {
         this.#checkWritable();
         const step = retry ? retryStep(this.#lease, retry) : doneStep(this.#lease);
-        return {structure: this.#store, step, text: `job ${this.number} of ${this.queue}`, value: () => true, onDone: () => this.#markEnded()};
+        return {
+            structure: this.#store,
+            step,
+            text: `job ${this.number} of ${this.queue}`,
+            value: () => true,
+            onDone: () => this.#markEnded(),
+        };
     }
 
     /** Only a failed job can be changed without taking it first. */
     #checkWritable(): void {
         if (this.#isReadOnly)
-            throw fail("FAILED_PRECONDITION", `job ${this.number} of ${this.queue} was only looked up, and is ${this.state}: take or cancel it`);
+            throw fail(
+                "FAILED_PRECONDITION",
+                `job ${this.number} of ${this.queue} was only looked up, and is ${this.state}: take or cancel it`,
+            );
     }
 
     #markEnded(): void {
@@ -127,38 +146,43 @@ export class Job<Value = unknown> {
         return found;
     }
 
-    /** Completes the job and removes it from the queue. Returns false if the lease had expired and another worker has taken the job. */
+    /** Completes the job and removes it from the queue. Returns false if the lease had expired and another worker has
+     *  taken the job. */
     async done(options: CallOptions = {}): Promise<boolean> {
         this.#checkWritable();
         return await this.#endAfter(this.#store.done(this.#lease, options));
     }
 
-    /** Releases the job, to be taken again after `delayMs`. A failed job starts over with all its attempts. Returns false as {@link done} does. */
+    /** Releases the job, to be taken again after `delayMs`. A failed job starts over with all its attempts. Returns
+     *  false as {@link done} does. */
     async retry({delayMs = 0, error, ...options}: RetryOptions = {}): Promise<boolean> {
         this.#checkWritable();
         return await this.#endAfter(this.#store.retry(this.#lease, {delayMs, error}, options));
     }
 
-    /** Calls `work` with the job's data, and completes the job when that succeeds. An error goes to `onError`, not to the caller, and the job is retried later.
-     *  If the loop's signal has fired by then, the job is released at once and the attempt does not count. */
+    /** Calls `work` with the job's data, and completes the job when that succeeds. An error goes to `onError`, not to
+     *  the caller, and the job is retried later. If the loop's signal has fired by then, the job is released at once
+     *  and the attempt does not count. */
     async run(work: (data: Value, job: this) => unknown): Promise<void> {
         this.#checkWritable();
         let failure: {readonly error: unknown} | undefined;
         try {
             if (types.isGeneratorObject(await work(this.data, this)))
-                throw new TypeError("the function returned a generator, which nothing runs: use an ordinary or async function");
+                throw new TypeError(
+                    "the function returned a generator, which nothing runs: use an ordinary or async function",
+                );
         } catch (error) {
             failure = {error};
         }
         const stopped = failure !== undefined && this.#signal?.aborted === true;
-        if (failure && !stopped)
-            this.#store.onError(failure.error, this as Job);
-        if (this.#ended)
-            return;
-        if (failure)
-            await this.#release(stopped, failure.error);
-        else if (await this.#finish((options) => this.#store.done(this.#lease, options)) === false)
-            this.#store.onError(fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"), this as Job);
+        if (failure && !stopped) this.#store.onError(failure.error, this as Job);
+        if (this.#ended) return;
+        if (failure) await this.#release(stopped, failure.error);
+        else if ((await this.#finish((options) => this.#store.done(this.#lease, options))) === false)
+            this.#store.onError(
+                fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"),
+                this as Job,
+            );
     }
 
     /** @internal Releases the job when its loop exits early. If the loop was stopped, the attempt does not count. */
@@ -167,37 +191,40 @@ export class Job<Value = unknown> {
             await this.#release(stopped, "the worker left its loop before it had finished the job");
     }
 
-    /** @internal Fires `lost` to stop the running job, and releases the job without spending an attempt. Does nothing if it is already being completed. */
+    /** @internal Fires `lost` to stop the running job, and releases the job without spending an attempt. Does nothing
+     *  if it is already being completed. */
     async interrupt(): Promise<void> {
-        if (this.lost.aborted || this.#lease.isDone)
-            return;
-        const reason = fail("CANCELLED", "the worker was stopped and the job did not finish in time, so it goes back to its queue");
+        if (this.lost.aborted || this.#lease.isDone) return;
+        const reason = fail(
+            "CANCELLED",
+            "the worker was stopped and the job did not finish in time, so it goes back to its queue",
+        );
         this.#lease.lost.abort(reason);
-        if (await this.#release(true) !== undefined)
-            this.#store.onError(reason, this as Job);
+        if ((await this.#release(true)) !== undefined) this.#store.onError(reason, this as Job);
     }
 
     #release(unused: boolean, error?: unknown): Promise<boolean | undefined> {
-        return this.#finish((options) => this.#store.retry(this.#lease, unused ? UNUSED : this.#store.retryAfter(this.attempts, error), options));
+        return this.#finish((options) =>
+            this.#store.retry(this.#lease, unused ? UNUSED : this.#store.retryAfter(this.attempts, error), options),
+        );
     }
 
-    /** Runs the job's final step, retrying while the node is down. Gives up some time after the worker's signal fires: in a {@link Worker} it then
-     *  tells `onError` and returns undefined, and elsewhere it throws. */
+    /** Runs the job's final step, retrying while the node is down. Gives up some time after the worker's signal fires:
+     *  in a {@link Worker} it then tells `onError` and returns undefined, and elsewhere it throws. */
     async #finish(step: (options: CallOptions) => Promise<boolean>): Promise<boolean | undefined> {
-        const graceTimeout = new AbortController(), signal = this.#signal;
+        const graceTimeout = new AbortController(),
+            signal = this.#signal;
         let timer: NodeJS.Timeout | undefined;
-        const onAbort = () => (timer = setTimeout(() => graceTimeout.abort(signal!.reason), this.#releaseMs ?? SHUTDOWN_GRACE_MS));
-        if (signal?.aborted)
-            onAbort();
-        else
-            signal?.addEventListener("abort", onAbort);
+        const onAbort = () =>
+            (timer = setTimeout(() => graceTimeout.abort(signal!.reason), this.#releaseMs ?? SHUTDOWN_GRACE_MS));
+        if (signal?.aborted) onAbort();
+        else signal?.addEventListener("abort", onAbort);
         try {
             for (;;) {
                 try {
                     return await this.#endAfter(step({timeoutMs: Infinity, signal: graceTimeout.signal}));
                 } catch (error) {
-                    if (graceTimeout.signal.aborted && this.#releaseMs !== undefined)
-                        break;
+                    if (graceTimeout.signal.aborted && this.#releaseMs !== undefined) break;
                     await pauseForRetry(error, Infinity);
                 }
             }
@@ -211,33 +238,38 @@ export class Job<Value = unknown> {
 
     /** Stops renewing the lease of a job whose node does not respond, and reports that once. */
     #leaveToLease(): void {
-        if (this.#ended)
-            return;
+        if (this.#ended) return;
         const action = this.#lease.isDone ? "completed" : "returned";
         this.#markEnded();
-        this.#store.onError(fail("UNAVAILABLE", `the worker was stopped, and the job could not be ${action} because its node did not respond in time; `
-            + "it may run again when its lease expires"), this as Job);
+        this.#store.onError(
+            fail(
+                "UNAVAILABLE",
+                `the worker was stopped, and the job could not be ${action} because its node did not respond in time; ` +
+                    "it may run again when its lease expires",
+            ),
+            this as Job,
+        );
     }
 }
 
-/** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends with an error is released without
- *  spending an attempt. */
-export async function takeJob<Value>(store: QueueStore, {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions, worker?: Interruption)
-    : Promise<Job<Value> | undefined> {
-    if (!(waitMs >= 0))
-        throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
+/** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends
+ *  with an error is released without spending an attempt. */
+export async function takeJob<Value>(
+    store: QueueStore,
+    {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions,
+    worker?: Interruption,
+): Promise<Job<Value> | undefined> {
+    if (!(waitMs >= 0)) throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
     checkTimeout(timeoutMs);
-    for (const deadline = now() + waitMs;;) {
-        const pollMs = requestWaitMs(deadline), lease = new Lease(store);
+    for (const deadline = now() + waitMs; ; ) {
+        const pollMs = requestWaitMs(deadline),
+            lease = new Lease(store);
         try {
             const found = await store.take(lease, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
-            if (found)
-                return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
-            if (now() >= deadline)
-                return undefined;
+            if (found) return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
+            if (now() >= deadline) return undefined;
         } catch (error) {
-            if (!lease.wasBlocked || hasStatus(error, "CANCELLED"))
-                await pauseForRetry(error, deadline);
+            if (!lease.wasBlocked || hasStatus(error, "CANCELLED")) await pauseForRetry(error, deadline);
         }
     }
 }

@@ -29,11 +29,11 @@ export interface FailedPage<Value = unknown> {
     readonly cursor: string | undefined;
 }
 
-/** A job queue in the grid. Open one with {@link Grid.jobs}. Any number of clients, in any language, can put and take jobs. Values are the same as in a
- *  {@link Dictionary}.
+/** A job queue in the grid. Open one with {@link Grid.jobs}. Any number of clients, in any language, can put and take
+ *  jobs. Values are the same as in a {@link Dictionary}.
  *
- *  No job is lost when a process is killed. A job may run twice if its worker dies or is disconnected for longer than the lease, but only one worker can
- *  complete it. */
+ *  No job is lost when a process is killed. A job may run twice if its worker dies or is disconnected for longer than
+ *  the lease, but only one worker can complete it. */
 export class Queue<Value = unknown> {
     /** @internal */
     constructor(private readonly store: QueueStore) {}
@@ -43,46 +43,68 @@ export class Queue<Value = unknown> {
         return this.store.putStep(value, delayMs, key);
     }
 
-    /** Adds a job and returns its number. If `key` is in use, adds nothing and returns the number of the job that has it. */
+    /** Adds a job and returns its number. If `key` is in use, adds nothing and returns the number of the job that has
+     *  it. */
     async put(value: Value, {delayMs = 0, key, ...options}: PutOptions = {}): Promise<number> {
         return Number((await this.store.step(this.store.putStep(value, delayMs, key).step, options)).number);
     }
 
-    /** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed. `number` is that of the job with the key. */
-    async putUnique(key: JobKey, value: Value, {delayMs = 0, ...options}: DelayOptions = {}): Promise<{number: number; added: boolean}> {
+    /** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed.
+     *  `number` is that of the job with the key. */
+    async putUnique(
+        key: JobKey,
+        value: Value,
+        {delayMs = 0, ...options}: DelayOptions = {},
+    ): Promise<{number: number; added: boolean}> {
         const {number, found} = await this.store.step(this.store.putUniqueStep(key, value, delayMs, 0), options);
         return {number: Number(number), added: !found};
     }
 
     private periodicStep(key: JobKey, value: Value, everyMs: number): StepOp {
         if (!(everyMs > 0 && everyMs <= Number.MAX_SAFE_INTEGER))
-            throw fail("INVALID_ARGUMENT", `everyMs = ${everyMs} is not a valid duration: use milliseconds, more than 0`);
+            throw fail(
+                "INVALID_ARGUMENT",
+                `everyMs = ${everyMs} is not a valid duration: use milliseconds, more than 0`,
+            );
         return this.store.putUniqueStep(key, value, 0, Math.ceil(everyMs));
     }
 
-    /** Adds a job unless one with this key was already added in the current period of `everyMs`. `nextPeriodMs` is the time until the next period starts. */
-    async putPeriodic(key: JobKey, value: Value, everyMs: number, options: CallOptions = {}): Promise<{added: boolean; nextPeriodMs: number}> {
+    /** Adds a job unless one with this key was already added in the current period of `everyMs`. `nextPeriodMs` is the
+     *  time until the next period starts. */
+    async putPeriodic(
+        key: JobKey,
+        value: Value,
+        everyMs: number,
+        options: CallOptions = {},
+    ): Promise<{added: boolean; nextPeriodMs: number}> {
         const {found, nextPeriodMs} = await this.store.step(this.periodicStep(key, value, everyMs), options);
         return {added: !found, nextPeriodMs: Number(nextPeriodMs)};
     }
 
-    /** Calls {@link putPeriodic} now and at the start of each period, until the signal fires or the grid is closed. However many processes do this, each period
-     *  gets one job. It survives outages, but does not make up for missed periods. */
-    async schedule(key: JobKey, value: Value, everyMs: number, {signal}: Pick<CallOptions, "signal"> = {}): Promise<void> {
-        const {store} = this, step = this.periodicStep(key, value, everyMs);
+    /** Calls {@link putPeriodic} now and at the start of each period, until the signal fires or the grid is closed.
+     *  However many processes do this, each period gets one job. It survives outages, but does not make up for missed
+     *  periods. */
+    async schedule(
+        key: JobKey,
+        value: Value,
+        everyMs: number,
+        {signal}: Pick<CallOptions, "signal"> = {},
+    ): Promise<void> {
+        const {store} = this,
+            step = this.periodicStep(key, value, everyMs);
         for (;;) {
             try {
                 const {nextPeriodMs} = await store.step(step, {signal});
                 await pause(store.access, Number(nextPeriodMs), signal);
             } catch (error) {
-                if (hasStatus(error, "CANCELLED"))
-                    return;
+                if (hasStatus(error, "CANCELLED")) return;
                 await pauseForRetry(error, Infinity);
             }
         }
     }
 
-    /** Looks up a job by its number, or the newest job with a key. Returns undefined if there is none, for example because it is done. */
+    /** Looks up a job by its number, or the newest job with a key. Returns undefined if there is none, for example
+     *  because it is done. */
     async get(numberOrKey: number | JobKey, options: CallOptions = {}): Promise<Job<Value> | undefined> {
         const found = await this.store.get(numberOrKey, options);
         return found && new Job<Value>(this.store, found);
@@ -98,28 +120,27 @@ export class Queue<Value = unknown> {
         return await takeJob(this.store, options);
     }
 
-    /** Yields jobs one at a time, for `for await`. Waits for the next job, even while the node is down, until the signal fires.
+    /** Yields jobs one at a time, for `for await`. Waits for the next job, even while the node is down, until the
+     *  signal fires.
      *
-     *  Finish each job with {@link Job.run}, {@link Job.done} or {@link Job.retry}. If an error or `break` exits the loop first, the current job is retried
-     *  later. */
+     *  Finish each job with {@link Job.run}, {@link Job.done} or {@link Job.retry}. If an error or `break` exits the
+     *  loop first, the current job is retried later. */
     async *each({signal}: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Job<Value>, void, undefined> {
         while (!signal?.aborted) {
-            let job: Job<Value> | undefined, exitedEarly = true;
+            let job: Job<Value> | undefined,
+                exitedEarly = true;
             try {
                 job = await this.take({waitMs: Infinity, timeoutMs: Infinity, signal});
             } catch (error) {
-                if (signal?.aborted && hasStatus(error, "CANCELLED"))
-                    return;
+                if (signal?.aborted && hasStatus(error, "CANCELLED")) return;
                 throw error;
             }
             try {
-                if (signal?.aborted)
-                    return;
+                if (signal?.aborted) return;
                 yield job!;
                 exitedEarly = false;
             } finally {
-                if (exitedEarly)
-                    await job!.abandon();
+                if (exitedEarly) await job!.abandon();
             }
         }
     }
@@ -139,17 +160,22 @@ export class Queue<Value = unknown> {
         return (await this.store.scanFailed(0n, Infinity, options)).jobs.map((job) => new Job<Value>(this.store, job));
     }
 
-    /** Returns one page of the failed jobs. Pages are in no particular order. A job that is failed throughout appears on exactly one. */
+    /** Returns one page of the failed jobs. Pages are in no particular order. A job that is failed throughout appears
+     *  on exactly one. */
     async failedPage({limit = 100, cursor = "0", ...options}: FailedPageOptions = {}): Promise<FailedPage<Value>> {
         if (!(Number.isInteger(limit) && limit >= 1))
             throw fail("INVALID_ARGUMENT", `limit = ${limit}: give an integer from 1 on`);
         if (!/^\d{1,20}$/.test(cursor))
-            throw fail("INVALID_ARGUMENT", `${JSON.stringify(cursor)} is not a cursor: pass that of the previous page, or undefined`);
+            throw fail(
+                "INVALID_ARGUMENT",
+                `${JSON.stringify(cursor)} is not a cursor: pass that of the previous page, or undefined`,
+            );
         const {jobs, next} = await this.store.scanFailed(BigInt(cursor), limit, options);
         return {jobs: jobs.map((job) => new Job<Value>(this.store, job)), cursor: next > 0n ? String(next) : undefined};
     }
 
-    /** Lets all failed jobs start over, and returns their number. Not atomic: after an error, some may have been retried. */
+    /** Lets all failed jobs start over, and returns their number. Not atomic: after an error, some may have been
+     *  retried. */
     retryFailed(options: CallOptions = {}): Promise<number> {
         return this.store.changeFailed((job) => retryStep(job, {delayMs: 0}), options);
     }

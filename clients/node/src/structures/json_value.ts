@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and refuse what JSON cannot represent.
+// JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and
+// refuse what JSON cannot represent.
 import {randomUUID} from "node:crypto";
 import {types} from "node:util";
 import {fail} from "../base/errors.js";
 
-const DEPTH_MAX = 512;      // maximum nesting of arrays and objects, in all clients
+const DEPTH_MAX = 512; // maximum nesting of arrays and objects, in all clients
 const LENGTH_MAX = 1 << 20; // the maximum value length, so serialization can stop there
 const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired surrogates
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -21,7 +22,10 @@ const HINTS: Readonly<Record<string, string>> = {
 /** Returns the text. Errors: INVALID_ARGUMENT if it has an unpaired surrogate, which UTF-8 cannot represent. */
 export function checkWellFormed(text: string, what: string): string {
     if (SURROGATE.test(text))
-        throw fail("INVALID_ARGUMENT", `${what} has an unpaired surrogate, as if it was cut within a character: repair it with toWellFormed()`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `${what} has an unpaired surrogate, as if it was cut within a character: repair it with toWellFormed()`,
+        );
     return text;
 }
 
@@ -29,31 +33,41 @@ function quote(text: string): string {
     return NEEDS_ESCAPE.test(text) ? JSON.stringify(checkWellFormed(text, "a string within the value")) : `"${text}"`;
 }
 
-/** Numbers that are not safe integers get a fraction or an exponent, so that all languages read them as floating point. */
+/** Numbers that are not safe integers get a fraction or an exponent, so that all languages read them as floating
+ *  point. */
 function formatNumber(value: number): string {
     if (!Number.isFinite(value))
-        throw fail("INVALID_ARGUMENT", `JSON cannot represent ${value}: store it as a value of its own, or use null or a string`);
-    if (Object.is(value, -0))
-        return "-0.0";
+        throw fail(
+            "INVALID_ARGUMENT",
+            `JSON cannot represent ${value}: store it as a value of its own, or use null or a string`,
+        );
+    if (Object.is(value, -0)) return "-0.0";
     return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
 }
 
-/** Returns "Object", "Map", "Date" and so on. Unlike instanceof, this also works for objects from another realm, such as a test sandbox. */
+/** Returns "Object", "Map", "Date" and so on. Unlike instanceof, this also works for objects from another realm, such
+ *  as a test sandbox. */
 function typeName(value: unknown): string {
     return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
 function unsupported(value: unknown): TypeError {
     const name = typeName(value);
-    return new TypeError(`a value of type ${name} cannot be stored as JSON: ${HINTS[name] ?? "convert it to a plain object, array, string or number"}`);
+    return new TypeError(
+        `a value of type ${name} cannot be stored as JSON: ${HINTS[name] ?? "convert it to a plain object, array, string or number"}`,
+    );
 }
 
-/** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object and as null. */
+/** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object
+ *  and as null. */
 function applyToJSON(value: unknown, key: string | number): unknown {
-    if (typeof value !== "object" || value === null)
-        return value;
+    if (typeof value !== "object" || value === null) return value;
     const {toJSON} = value as {toJSON?: unknown};
-    if (typeof toJSON !== "function" || ArrayBuffer.isView(value) || (types.isDate(value) && Number.isNaN(value.getTime())))
+    if (
+        typeof toJSON !== "function" ||
+        ArrayBuffer.isView(value) ||
+        (types.isDate(value) && Number.isNaN(value.getTime()))
+    )
         return value;
     return toJSON.call(value, String(key));
 }
@@ -67,29 +81,36 @@ function formatObject(value: object, depth: number): string {
             text += (i ? "," : "") + format(applyToJSON(value[i], i), depth + 1);
         return `[${text}]`;
     }
-    if (typeName(value) !== "Object")
-        throw unsupported(value);
-    const keys = Object.keys(value), prototype = Object.getPrototypeOf(value) as object | null;
+    if (typeName(value) !== "Object") throw unsupported(value);
+    const keys = Object.keys(value),
+        prototype = Object.getPrototypeOf(value) as object | null;
     if (keys.length === 0 && prototype && Object.getPrototypeOf(prototype))
-        throw new TypeError("an instance of a class has no public fields, and would be stored as {}: give the class a method toJSON()");
+        throw new TypeError(
+            "an instance of a class has no public fields, and would be stored as {}: give the class a method toJSON()",
+        );
     for (const key of keys) {
         const member = applyToJSON((value as Record<string, unknown>)[key], key);
-        if (member !== undefined) // a missing property also reads as undefined
+        if (member !== undefined)
+            // a missing property also reads as undefined
             text += `${text && ","}${quote(key)}:${format(member, depth + 1)}`;
-        if (text.length > LENGTH_MAX)
-            break;
+        if (text.length > LENGTH_MAX) break;
     }
     return `{${text}}`;
 }
 
 function format(value: unknown, depth: number): string {
     switch (typeof value) {
-        case "string": return quote(value);
-        case "number": return formatNumber(value);
+        case "string":
+            return quote(value);
+        case "number":
+            return formatNumber(value);
         case "bigint":
-        case "boolean": return String(value);
-        case "object": return value === null ? "null" : formatObject(value, depth);
-        default: throw unsupported(value);
+        case "boolean":
+            return String(value);
+        case "object":
+            return value === null ? "null" : formatObject(value, depth);
+        default:
+            throw unsupported(value);
     }
 }
 
@@ -97,19 +118,26 @@ function format(value: unknown, depth: number): string {
 export function stringifyValue(value: unknown): string {
     const text = format(applyToJSON(value, ""), 0);
     if (text.length > LENGTH_MAX)
-        throw fail("INVALID_ARGUMENT", "the value is too long as JSON: values have up to 1 MiB. Store it in parts, or in a region");
+        throw fail(
+            "INVALID_ARGUMENT",
+            "the value is too long as JSON: values have up to 1 MiB. Store it in parts, or in a region",
+        );
     return text;
 }
 
-/** Parses JSON, returning integers beyond 2^53 as bigints. Errors: SyntaxError; RangeError if it is nested too deeply. */
+/** Parses JSON, returning integers beyond 2^53 as bigints. Errors: SyntaxError; RangeError if it is nested too
+ *  deeply. */
 export function parseValue(text: string): unknown {
     const parsed: unknown = JSON.parse(text);
-    if (!/\d{16}/.test(text))
-        return parsed;
-    // Before Node 21, a reviver cannot see a number's digits. So pass them as strings with a prefix that no real string has.
+    if (!/\d{16}/.test(text)) return parsed;
+    // Before Node 21, a reviver cannot see a number's digits. So pass them as strings with a prefix that no real string
+    // has.
     const prefix = randomUUID();
-    const marked = text.replace(STRING_OR_NUMBER, (token) => /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${prefix}${token}"` : token);
-    if (marked.length === text.length)
-        return parsed;
-    return JSON.parse(marked, (_key, value: unknown) => typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value);
+    const marked = text.replace(STRING_OR_NUMBER, (token) =>
+        /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${prefix}${token}"` : token,
+    );
+    if (marked.length === text.length) return parsed;
+    return JSON.parse(marked, (_key, value: unknown) =>
+        typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value,
+    );
 }

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A worker thread that manages leases when the event loop cannot: while it is blocked, and during process.exit().
 //
-// Each lease has a slot in shared memory with a due time. While the event loop keeps advancing that time, the thread sends nothing. Otherwise it renews the
-// lease on its own connection. It also resolves an overdue take, whose job would sit in the socket buffer until its lease expired.
+// Each lease has a slot in shared memory with a due time. While the event loop keeps advancing that time, the thread
+// sends nothing. Otherwise it renews the lease on its own connection. It also resolves an overdue take, whose job would
+// sit in the socket buffer until its lease expired.
 // The code that runs in the thread is in lease_thread/.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
@@ -15,7 +16,8 @@ import {type Message, NEVER, SLOT_WORDS, WORDS} from "./lease_thread/shared.js";
 
 const TABLE_SLOTS = 256; // slots per allocation
 const SHORT_LEASE_MS = 10000; // a shorter lease might expire while a busy machine initializes the codec
-const TARGET_REFRESH_MS = 10000; // after this time, the nodes' addresses and the certificate are sent to the thread again
+// after this time, the nodes' addresses and the certificate are sent to the thread again
+const TARGET_REFRESH_MS = 10000;
 
 /** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
 export function isFailureCode(code: number): boolean {
@@ -51,7 +53,9 @@ class LeaseThread {
     constructor() {
         const warn = (error: unknown) => {
             this.isRunning = false;
-            process.emitWarning(`mcomp: the thread for leases has failed, so a blocked event loop may lose its jobs: ${String(error)}`);
+            process.emitWarning(
+                `mcomp: the thread for leases has failed, so a blocked event loop may lose its jobs: ${String(error)}`,
+            );
         };
         try {
             this.worker = new Worker(SOURCE, {eval: true, execArgv: [], env: {}}).on("error", warn);
@@ -65,17 +69,17 @@ class LeaseThread {
 
     /** Makes the thread initialize its codec now, instead of before its first request. */
     preload(): void {
-        if (!this.isPreloaded)
-            this.post({kind: "preload"});
+        if (!this.isPreloaded) this.post({kind: "preload"});
         this.isPreloaded = true;
     }
 
     allocate(): BigUint64Array {
         if (this.free.length === 0) {
-            const table = new BigUint64Array(new SharedArrayBuffer(TABLE_SLOTS * SLOT_WORDS * BigUint64Array.BYTES_PER_ELEMENT));
+            const table = new BigUint64Array(
+                new SharedArrayBuffer(TABLE_SLOTS * SLOT_WORDS * BigUint64Array.BYTES_PER_ELEMENT),
+            );
             this.post({kind: "addSlots", table});
-            for (let at = 0; at < table.length; at += SLOT_WORDS)
-                this.free.push(table.subarray(at, at + SLOT_WORDS));
+            for (let at = 0; at < table.length; at += SLOT_WORDS) this.free.push(table.subarray(at, at + SLOT_WORDS));
         }
         this.used++;
         return this.free.pop()!;
@@ -89,13 +93,23 @@ class LeaseThread {
 
     /** Sends a grid's connection details to the thread, unless that was done recently. Returns the target's id. */
     target(context: Context): bigint {
-        const target = this.targets.get(context) ?? {id: ++this.lastId, sentAt: -Infinity, nodes: 0}, {listed} = context.nodes;
+        const target = this.targets.get(context) ?? {id: ++this.lastId, sentAt: -Infinity, nodes: 0},
+            {listed} = context.nodes;
         if (now() - target.sentAt > TARGET_REFRESH_MS || target.nodes < listed.length) {
             const {segmentSize, connectTimeoutMs, config, identity} = context;
             this.targets.set(context, {id: target.id, sentAt: now(), nodes: listed.length});
-            this.post({kind: "setGrid", id: target.id, grid: {nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
-                initialNodes: config.nodes.length, segmentSize, hello: Uint8Array.from(encodeHello(context, undefined)),
-                timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1), ...identity?.exportSettings()}});
+            this.post({
+                kind: "setGrid",
+                id: target.id,
+                grid: {
+                    nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
+                    initialNodes: config.nodes.length,
+                    segmentSize,
+                    hello: Uint8Array.from(encodeHello(context, undefined)),
+                    timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1),
+                    ...identity?.exportSettings(),
+                },
+            });
         }
         return target.id;
     }
@@ -103,10 +117,8 @@ class LeaseThread {
     /** Unregisters a closed grid. If it was the last one, stops the thread and returns true. */
     unregister(context: Context): boolean {
         const target = this.targets.get(context);
-        if (target)
-            this.post({kind: "removeGrid", id: target.id});
-        if (!this.targets.delete(context) || this.targets.size > 0)
-            return false;
+        if (target) this.post({kind: "removeGrid", id: target.id});
+        if (!this.targets.delete(context) || this.targets.size > 0) return false;
         process.off("exit", this.onExit);
         void this.worker?.terminate();
         return true;
@@ -118,11 +130,15 @@ class LeaseThread {
 
     /** Blocks until the thread has released all leases, for at most the connect timeout. */
     private releaseAll(isClean: boolean): void {
-        if (this.used === 0 || !this.isRunning)
-            return;
+        if (this.used === 0 || !this.isRunning) return;
         const finished = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
         this.post({kind: "exit", isClean, finished});
-        Atomics.wait(finished, 0, 0, Math.max(0, ...[...this.targets.keys()].map(({connectTimeoutMs}) => connectTimeoutMs)));
+        Atomics.wait(
+            finished,
+            0,
+            0,
+            Math.max(0, ...[...this.targets.keys()].map(({connectTimeoutMs}) => connectTimeoutMs)),
+        );
     }
 }
 
@@ -130,18 +146,16 @@ let thread: LeaseThread | undefined;
 
 /** Unregisters a closed grid from the lease thread. */
 export function unregisterGrid(context: Context): void {
-    if (thread?.unregister(context))
-        thread = undefined;
+    if (thread?.unregister(context)) thread = undefined;
 }
 
 /** One lease's state in the memory that is shared with the thread. */
 export class LeaseSlot {
-    private readonly thread = thread ??= new LeaseThread();
+    private readonly thread = (thread ??= new LeaseThread());
     private words: BigUint64Array | undefined = this.thread.allocate();
 
     constructor(private readonly queue: SlotQueue) {
-        if (queue.leaseMs < SHORT_LEASE_MS)
-            this.thread.preload();
+        if (queue.leaseMs < SHORT_LEASE_MS) this.thread.preload();
     }
 
     /** Records a take request that is being sent. Call postpone() afterwards. */
@@ -167,11 +181,10 @@ export class LeaseSlot {
         this.change((words) => (words[WORDS.isDone] = 1n));
     }
 
-    /** Records that the lease was valid at `since`, a process.hrtime.bigint() value. The thread takes over when the next renewal is a quarter of an interval
-     *  late. */
+    /** Records that the lease was valid at `since`, a process.hrtime.bigint() value. The thread takes over when the
+     *  next renewal is a quarter of an interval late. */
     postpone(since: bigint): void {
-        if (!this.words)
-            return;
+        if (!this.words) return;
         this.thread.target(this.queue.context);
         Atomics.store(this.words, WORDS.due, since + BigInt(Math.ceil(this.queue.renewalMs * 1.25e6)));
     }
@@ -183,13 +196,11 @@ export class LeaseSlot {
 
     /** Makes the thread ignore the slot unless the process exits. */
     park(): void {
-        if (this.words)
-            Atomics.store(this.words, WORDS.due, NEVER);
+        if (this.words) Atomics.store(this.words, WORDS.due, NEVER);
     }
 
     release(): void {
-        if (this.words)
-            this.thread.release(this.words);
+        if (this.words) this.thread.release(this.words);
         this.words = undefined;
     }
 
@@ -208,8 +219,7 @@ export class LeaseSlot {
     /** Modifies the slot under its sequence lock. */
     private change(write: (words: BigUint64Array) => void): void {
         const {words} = this;
-        if (!words)
-            return;
+        if (!words) return;
         Atomics.add(words, WORDS.version, 1n);
         write(words);
         Atomics.add(words, WORDS.version, 1n);

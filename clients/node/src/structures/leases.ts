@@ -26,11 +26,12 @@ export interface LeaseQueue extends SlotQueue {
 
 const held = new Set<Lease>();
 const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
-const onExit = () => void Promise.all([...held].map((lease) => lease.release(isFailing()))); // the pending requests keep the process alive
+// the pending requests keep the process alive
+const onExit = () => void Promise.all([...held].map((lease) => lease.release(isFailing())));
 const finalizer = new FinalizationRegistry<Lease>((lease) => lease.end());
 
-/** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program has dropped can be garbage collected, and
- *  its lease then expires. */
+/** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program
+ *  has dropped can be garbage collected, and its lease then expires. */
 export class Lease {
     /** Fires when the program no longer holds the job. */
     readonly lost = new AbortController();
@@ -45,7 +46,11 @@ export class Lease {
     private slot: LeaseSlot | undefined;
 
     /** `number` and `token` are 0 while the take is in flight. */
-    constructor(private readonly queue: LeaseQueue, public number = 0n, public token = 0n) {}
+    constructor(
+        private readonly queue: LeaseQueue,
+        public number = 0n,
+        public token = 0n,
+    ) {}
 
     get context(): Context {
         return this.queue.context;
@@ -54,37 +59,34 @@ export class Lease {
     /** Records that the take is being sent as this transaction. */
     recordTake(location: PartLocation, txnId: TxnId): void {
         this.wasBlocked ||= this.slot?.isOverdue ?? false;
-        const slot = this.slot ??= new LeaseSlot(this.queue);
+        const slot = (this.slot ??= new LeaseSlot(this.queue));
         slot.setTake(location, txnId);
         slot.postpone(process.hrtime.bigint());
-        if (!this.timer)
-            this.scheduleRenewal(this.queue.renewalMs);
+        if (!this.timer) this.scheduleRenewal(this.queue.renewalMs);
     }
 
-    /** Records that the take returned no job. If `isUncertain` is set, a job may still arrive, and the caller must release it. */
+    /** Records that the take returned no job. If `isUncertain` is set, a job may still arrive, and the caller must
+     *  release it. */
     dropTake(isUncertain: boolean): void {
         const {slot} = this;
         this.wasBlocked ||= slot?.isOverdue ?? false;
         this.slot = undefined;
         clearTimeout(this.timer);
         slot?.park();
-        if (slot && isUncertain)
-            setTimeout(() => slot.release(), LATE_TAKE_MS).unref();
-        else
-            slot?.release();
+        if (slot && isUncertain) setTimeout(() => slot.release(), LATE_TAKE_MS).unref();
+        else slot?.release();
     }
 
-    /** Starts the lease of a job that was just taken. `job` is undefined if the job will not be handed to the program. */
+    /** Starts the lease of a job that was just taken. `job` is undefined if the job will not be handed to the
+     *  program. */
     start({number, token, attempts}: Pick<Job, "number" | "token" | "attempts">, job?: object): void {
         this.attempts = attempts;
         this.number = number;
         this.token = token;
         this.slot?.setJob(number, token);
-        if (held.size === 0)
-            process.on("beforeExit", onExit);
+        if (held.size === 0) process.on("beforeExit", onExit);
         held.add(this);
-        if (job)
-            finalizer.register(job, this, this);
+        if (job) finalizer.register(job, this, this);
     }
 
     /** Records that the program has finished the job, so that it is not put back in the queue. */
@@ -98,21 +100,18 @@ export class Lease {
     }
 
     private async renew(): Promise<void> {
-        const startedAt = now(), since = process.hrtime.bigint();
+        const startedAt = now(),
+            since = process.hrtime.bigint();
         let pause = this.queue.renewalMs;
-        if (!this.slot || this.releasing)
-            return;
+        if (!this.slot || this.releasing) return;
         this.wasBlocked ||= this.slot.isOverdue;
         try {
-            if (this.number === 0n || await this.queue.renew(this))
-                this.slot?.postpone(since);
-            else
-                this.end();
+            if (this.number === 0n || (await this.queue.renew(this))) this.slot?.postpone(since);
+            else this.end();
         } catch {
             pause = Math.min(pause, RETRY_MS);
         }
-        if (this.slot)
-            this.scheduleRenewal(Math.max(0, pause - (now() - startedAt)));
+        if (this.slot) this.scheduleRenewal(Math.max(0, pause - (now() - startedAt)));
     }
 
     /** Stops renewing the lease, because the program no longer holds the job. */
@@ -121,21 +120,26 @@ export class Lease {
         this.slot?.release();
         this.slot = undefined;
         finalizer.unregister(this);
-        if (held.delete(this) && held.size === 0)
-            process.off("beforeExit", onExit);
+        if (held.delete(this) && held.size === 0) process.off("beforeExit", onExit);
         this.lost.abort();
     }
 
-    /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the attempt counts. */
+    /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the
+     *  attempt counts. */
     release(hasFailed = false): Promise<unknown> {
         clearTimeout(this.timer);
         // if the release fails, the lease expires on its own
-        return this.releasing ??= this.queue.release(this, hasFailed).catch(() => {}).finally(() => this.end());
+        return (this.releasing ??= this.queue
+            .release(this, hasFailed)
+            .catch(() => {})
+            .finally(() => this.end()));
     }
 }
 
 /** Releases all jobs of a grid that is about to be closed. */
 export async function releaseJobs(context: Context): Promise<void> {
-    await Promise.all([...held].filter((lease) => lease.context === context).map((lease) => lease.release(isFailing())));
+    await Promise.all(
+        [...held].filter((lease) => lease.context === context).map((lease) => lease.release(isFailing())),
+    );
     unregisterGrid(context);
 }

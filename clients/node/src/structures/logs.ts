@@ -5,7 +5,12 @@ import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
-import {LogAppendSchema, type LogReadResult, type LogState as LogStateMessage, type OpenPartResult} from "../gen/mcomp_pb.js";
+import {
+    LogAppendSchema,
+    type LogReadResult,
+    type LogState as LogStateMessage,
+    type OpenPartResult,
+} from "../gen/mcomp_pb.js";
 import type {GridAccess} from "./access.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
@@ -24,8 +29,8 @@ export interface LogOptions {
 export interface ReadOptions extends CallOptions {
     /** Number of the last entry that the reader has seen. Default 0, which starts at the oldest entry. */
     readonly after?: number | undefined;
-    /** Milliseconds to wait for a new entry at the end of the log, or 0 not to wait. The wait continues while the node is down. Default Infinity, which waits
-     *  until the signal fires. */
+    /** Milliseconds to wait for a new entry at the end of the log, or 0 not to wait. The wait continues while the node
+     *  is down. Default Infinity, which waits until the signal fires. */
     readonly waitMs?: number | undefined;
 }
 
@@ -53,7 +58,8 @@ export interface LogState {
     readonly room: number;
 }
 
-/** The last entry that a reader has seen. The node checks its timestamp to detect a log that was replaced or restored. */
+/** The last entry that a reader has seen. The node checks its timestamp to detect a log that was replaced or
+ *  restored. */
 interface Position {
     readonly number: number;
     /** The entry's timestamp, or 0 if it is unknown. */
@@ -76,8 +82,7 @@ export class LogStore extends Structure {
     }
 
     protected override checkKind({log}: OpenPartResult): void {
-        if (!log)
-            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no log`);
+        if (!log) throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no log`);
     }
 
     async append(value: unknown, options: CallOptions): Promise<number> {
@@ -87,19 +92,30 @@ export class LogStore extends Structure {
     /** Returns the transaction step for append(). */
     appendStep(value: unknown): StepItem {
         const append = create(LogAppendSchema, {value: {value: encode(value)}});
-        return {structure: this, step: {case: "logAppend", value: append}, text: `a new entry of ${this.name}`, value: ({number}) => Number(number)};
+        return {
+            structure: this,
+            step: {case: "logAppend", value: append},
+            text: `a new entry of ${this.name}`,
+            value: ({number}) => Number(number),
+        };
     }
 
     /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first. */
     async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
         this.access.checkOpen();
-        const read = {after: BigInt(number), afterTimeMs: timeMs}, end = now() + waitMs;
-        const remainingMs = () => Math.ceil(Math.max(0, Math.min(waitMs, end - now()))); // the wait does not start over when the log moves
+        const read = {after: BigInt(number), afterTimeMs: timeMs},
+            end = now() + waitMs;
+        // the wait does not start over when the log moves
+        const remainingMs = () => Math.ceil(Math.max(0, Math.min(waitMs, end - now())));
         try {
-            return await this.query<LogReadResult>(({part}) => ({case: "logRead", value: {part, ...read, waitMs: remainingMs()}}), "logRead", options);
+            return await this.query<LogReadResult>(
+                ({part}) => ({case: "logRead", value: {part, ...read, waitMs: remainingMs()}}),
+                "logRead",
+                options,
+            );
         } catch (error) {
-            if (hasStatus(error, "OUT_OF_RANGE")) // this error is reported once; the program may then read the new log from any position
-                this.position = START;
+            // this error is reported once; the program may then read the new log from any position
+            if (hasStatus(error, "OUT_OF_RANGE")) this.position = START;
             throw error;
         }
     }
@@ -109,8 +125,9 @@ export class LogStore extends Structure {
     }
 }
 
-/** An append-only event log in the grid. Open one with {@link Grid.log}. Clients in any language can append to it, and every reader gets all entries in order.
- *  Values are the same as in a {@link Dictionary}, up to 60000 bytes. A full log overwrites its oldest entries. */
+/** An append-only event log in the grid. Open one with {@link Grid.log}. Clients in any language can append to it, and
+ *  every reader gets all entries in order. Values are the same as in a {@link Dictionary}, up to 60000 bytes. A full
+ *  log overwrites its oldest entries. */
 export class Log<Value = unknown> {
     /** @internal */
     constructor(private readonly store: LogStore) {}
@@ -132,9 +149,15 @@ export class Log<Value = unknown> {
      *      console.log(number, data);
      *  ```
      *
-     *  If the first number is not `after + 1`, the entries in between were overwritten. Iteration stops when the signal fires, or when no entry arrives for
-     *  `waitMs`. Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the last entry read. */
-    async *read({after = 0, waitMs = Infinity, timeoutMs = this.store.defaultMs, signal}: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
+     *  If the first number is not `after + 1`, the entries in between were overwritten. Iteration stops when the signal
+     *  fires, or when no entry arrives for `waitMs`. Errors: OUT_OF_RANGE if the log was dropped or restored, and no
+     *  longer has the last entry read. */
+    async *read({
+        after = 0,
+        waitMs = Infinity,
+        timeoutMs = this.store.defaultMs,
+        signal,
+    }: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
@@ -143,30 +166,26 @@ export class Log<Value = unknown> {
         const {store} = this;
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
-        for (let deadline = now() + waitMs; !signal?.aborted;) {
+        for (let deadline = now() + waitMs; !signal?.aborted; ) {
             const pollMs = needsTime ? 0 : requestWaitMs(deadline);
             let batch: LogReadResult;
             try {
                 batch = await store.next(last, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
             } catch (error) {
-                if (signal?.aborted && hasStatus(error, "CANCELLED"))
-                    return;
+                if (signal?.aborted && hasStatus(error, "CANCELLED")) return;
                 await pauseForRetry(error, deadline);
                 continue;
             }
             if (needsTime && batch.entries.length === 0)
                 store.position = last = {number: after, timeMs: batch.afterTimeMs};
             needsTime = false;
-            if (batch.entries.length === 0 && now() >= deadline)
-                return;
+            if (batch.entries.length === 0 && now() >= deadline) return;
             for (const {number, timeMs, value} of batch.entries) {
-                if (signal?.aborted)
-                    return;
+                if (signal?.aborted) return;
                 store.position = last = {number: Number(number), timeMs};
                 yield {number: last.number, time: new Date(Number(timeMs)), data: decode(value) as Value};
             }
-            if (batch.entries.length > 0)
-                deadline = now() + waitMs;
+            if (batch.entries.length > 0) deadline = now() + waitMs;
         }
     }
 
@@ -178,7 +197,12 @@ export class Log<Value = unknown> {
     /** Returns the range of retained entries and the space that they use. */
     async state(options: CallOptions = {}): Promise<LogState> {
         const {first, next, firstMs, usedBytes, roomBytes} = await this.store.state(options);
-        return {first: Number(first), last: Number(next) - 1, firstTime: firstMs > 0n ? new Date(Number(firstMs)) : undefined, used: Number(usedBytes),
-            room: Number(roomBytes)};
+        return {
+            first: Number(first),
+            last: Number(next) - 1,
+            firstTime: firstMs > 0n ? new Date(Number(firstMs)) : undefined,
+            used: Number(usedBytes),
+            room: Number(roomBytes),
+        };
     }
 }

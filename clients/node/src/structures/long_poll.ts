@@ -24,8 +24,7 @@ export function isOutage(error: unknown): boolean {
 
 /** Sleeps before a retry. Rethrows the error unless it indicates an outage and the deadline has not passed. */
 export async function pauseForRetry(error: unknown, deadline: number): Promise<void> {
-    if (!isOutage(error) || now() >= deadline)
-        throw error;
+    if (!isOutage(error) || now() >= deadline) throw error;
     await sleep(RETRY_DELAY_MS);
 }
 
@@ -44,7 +43,12 @@ class Pause extends Call<void> {
 
 /** A call that sends nothing, and succeeds when a promise settles. */
 class SettleWait extends Call<void> {
-    constructor(context: Context, options: CallOptions, private readonly promise: Promise<unknown>, private readonly timeout: Why) {
+    constructor(
+        context: Context,
+        options: CallOptions,
+        private readonly promise: Promise<unknown>,
+        private readonly timeout: Why,
+    ) {
         super(context, options, Infinity);
     }
 
@@ -62,8 +66,15 @@ class SettleWait extends Call<void> {
     }
 }
 
-/** Waits until a promise is fulfilled or rejected. Errors: `timeout` after `timeoutMs`; CANCELLED as soon as the signal fires or the grid is closed. */
-export function waitUntilSettled(context: Context, promise: Promise<unknown>, timeoutMs: number, signal: AbortSignal | undefined, timeout: Why): Promise<void> {
+/** Waits until a promise is fulfilled or rejected. Errors: `timeout` after `timeoutMs`; CANCELLED as soon as the signal
+ *  fires or the grid is closed. */
+export function waitUntilSettled(
+    context: Context,
+    promise: Promise<unknown>,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    timeout: Why,
+): Promise<void> {
     return new SettleWait(context, {timeoutMs, signal}, promise, timeout).run();
 }
 

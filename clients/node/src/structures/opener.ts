@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Opens the parts of a dictionary, queue or log, and creates those that are missing. docs/reference/protocol.md has the rules.
+// Opens the parts of a dictionary, queue or log, and creates those that are missing. docs/reference/protocol.md has the
+// rules.
 import {create} from "@bufbuild/protobuf";
 import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
 import {nodeOf} from "../base/split.js";
@@ -50,8 +51,12 @@ export class Opener {
     /** OpenPart.expected_bytes for the regions that this attempt has created. */
     private readonly expectedBytes = new Map<string, bigint | undefined>();
 
-    constructor(private readonly access: GridAccess, private readonly spec: StructureSpec, private readonly request: OpenRequest,
-        private readonly options: CallOptions) {}
+    constructor(
+        private readonly access: GridAccess,
+        private readonly spec: StructureSpec,
+        private readonly request: OpenRequest,
+        private readonly options: CallOptions,
+    ) {}
 
     /** Returns undefined if a region has changed meanwhile. */
     async open(): Promise<Opened | undefined> {
@@ -60,23 +65,29 @@ export class Opener {
             this.first = await this.findRegion(0);
             return await (this.first.hashes ? this.openSplit() : this.openUnsplit());
         } catch (error) {
-            if (error instanceof Moved)
-                return undefined;
+            if (error instanceof Moved) return undefined;
             throw error;
         }
     }
 
     private locate(entry: Entry, id: bigint, hashes: HashRange): PartLocation {
         const {address, length} = entry;
-        return {...hashes, entry, node: nodeOf(this.access.context, address), part: create(PartSchema, {address, length, id})};
+        return {
+            ...hashes,
+            entry,
+            node: nodeOf(this.access.context, address),
+            part: create(PartSchema, {address, length, id}),
+        };
     }
 
     private async openUnsplit(): Promise<Opened> {
-        const found = await this.openFirst(), parts = Math.max(1, found.dict?.options?.parts ?? 1);
-        const locations = [this.locate(this.first, found.id, equalRange(0, parts))], results: Opened["results"] = [found];
+        const found = await this.openFirst(),
+            parts = Math.max(1, found.dict?.options?.parts ?? 1);
+        const locations = [this.locate(this.first, found.id, equalRange(0, parts))],
+            results: Opened["results"] = [found];
         for (let part = 1; part < parts; part++) {
             const entry = await this.findRegion(part);
-            results.push(await this.tryOpen(entry, found.id) ?? await this.createLater(entry, found));
+            results.push((await this.tryOpen(entry, found.id)) ?? (await this.createLater(entry, found)));
             locations.push(this.locate(entry, found.id, equalRange(part, parts)));
         }
         return {locations, results};
@@ -84,68 +95,101 @@ export class Opener {
 
     /** Opens as few parts as possible. The ids of all parts can be computed from any one. */
     private async openSplit(): Promise<Opened> {
-        const {count, suspects, checkKind} = this.request, parts = listSplitParts(this.spec.region, this.entries), opened = new Map<Entry, OpenPartResult>();
+        const {count, suspects, checkKind} = this.request,
+            parts = listSplitParts(this.spec.region, this.entries),
+            opened = new Map<Entry, OpenPartResult>();
         const needed = suspects.length > 0 ? suspects : [0];
         let seed = 0n;
-        for (const entry of parts.filter(({hashes}) => count || needed.some((hash) => hashes!.first <= hash && hash <= hashes!.last))) {
-            const found = entry === this.first ? await this.openFirst()
-                : await this.tryOpen(entry, 0n) ?? await this.createLater(entry, await this.openFirst());
+        for (const entry of parts.filter(
+            ({hashes}) => count || needed.some((hash) => hashes!.first <= hash && hash <= hashes!.last),
+        )) {
+            const found =
+                entry === this.first
+                    ? await this.openFirst()
+                    : ((await this.tryOpen(entry, 0n)) ?? (await this.createLater(entry, await this.openFirst())));
             checkKind(found);
             opened.set(entry, found);
             seed = toggleId(found.id, entry);
         }
-        return {locations: parts.map((entry) => this.locate(entry, opened.get(entry)?.id ?? toggleId(seed, entry), entry.hashes!)),
-            results: [...opened.values()] as Opened["results"]};
+        return {
+            locations: parts.map((entry) =>
+                this.locate(entry, opened.get(entry)?.id ?? toggleId(seed, entry), entry.hashes!),
+            ),
+            results: [...opened.values()] as Opened["results"],
+        };
     }
 
-    /** Returns a part's entry, creating the region if there is none. A later part has none until the dictionary's creator finishes. */
+    /** Returns a part's entry, creating the region if there is none. A later part has none until the dictionary's
+     *  creator finishes. */
     private async findRegion(part: number): Promise<Entry> {
-        const {access, spec} = this, name = regionOfPart(spec.region, part);
+        const {access, spec} = this,
+            name = regionOfPart(spec.region, part);
         let entry = this.entries.find((item) => item.name === name);
         if (!entry) {
-            const created = await createRegion(access, spec, part, part > 0 ? this.first : undefined, this.options).catch(ignoreStatus("NOT_FOUND"));
-            if (!created || created.entry.hashes)
-                throw new Moved();
+            const created = await createRegion(
+                access,
+                spec,
+                part,
+                part > 0 ? this.first : undefined,
+                this.options,
+            ).catch(ignoreStatus("NOT_FOUND"));
+            if (!created || created.entry.hashes) throw new Moved();
             this.expectedBytes.set(name, created.expectedBytes);
             entry = created.entry;
         }
         if (nodeOf(access.context, entry.address) !== nodeOf(access.context, endOf(entry) - 1n))
-            throw fail("FAILED_PRECONDITION", `the region ${name} extends to a second node, and it has to be on one: save the region to a file, drop `
-                + "it, create it again with --node, and load the file");
+            throw fail(
+                "FAILED_PRECONDITION",
+                `the region ${name} extends to a second node, and it has to be on one: save the region to a file, drop ` +
+                    "it, create it again with --node, and load the file",
+            );
         return entry;
     }
 
     /** Opens or creates the part in the structure's first region. */
     private async openFirst(): Promise<OpenPartResult> {
-        const found = await this.tryOpen(this.first, 0n) ?? await this.createFirst();
+        const found = (await this.tryOpen(this.first, 0n)) ?? (await this.createFirst());
         this.request.checkKind(found);
         return found;
     }
 
-    /** Creates the first part. If its node has lost its memory, the other parts still belong to the dictionary, so it inherits their seed and count. */
+    /** Creates the first part. If its node has lost its memory, the other parts still belong to the dictionary, so it
+     *  inherits their seed and count. */
     private async createFirst(): Promise<OpenPartResult> {
-        const {first, spec: {options: {dict}}} = this;
-        if (!dict)
-            return this.send(first, 0n, this.spec.options);
-        const later = (await this.access.regions(this.options).entries())
-            .filter((other) => owningDictionary(other) === first.name && (first.hashes ? other.hashes : other.id > first.id));
+        const {
+            first,
+            spec: {
+                options: {dict},
+            },
+        } = this;
+        if (!dict) return this.send(first, 0n, this.spec.options);
+        const later = (await this.access.regions(this.options).entries()).filter(
+            (other) => owningDictionary(other) === first.name && (first.hashes ? other.hashes : other.id > first.id),
+        );
         const parts = later.length > 0 ? 1 + Math.max(...later.map(({name}) => numberOfPart(name))) : dict.parts;
         const options = {...dict, parts: first.hashes ? 1 : parts, ...rangeOptions(first)};
         for (const entry of later) {
             const found = await this.tryOpen(entry, 0n);
-            if (found) // otherwise this part was lost too
-                return this.send(first, toggleId(toggleId(found.id, entry), first), {dict: {...options, cache: found.dict?.options?.cache ?? false}});
+            if (found)
+                // otherwise this part was lost too
+                return this.send(first, toggleId(toggleId(found.id, entry), first), {
+                    dict: {...options, cache: found.dict?.options?.cache ?? false},
+                });
         }
         return this.send(first, 0n, {dict: options});
     }
 
     /** Creates a later part, given the response for the first. */
     private async createLater(entry: Entry, {id, dict}: OpenPartResult): Promise<OpenPartResult> {
-        const found = await this.send(entry, toggleId(toggleId(id, this.first), entry), {dict: {cache: dict!.options!.cache, ...rangeOptions(entry)}})
-            .catch(ignoreStatus("NOT_FOUND"));
+        const found = await this.send(entry, toggleId(toggleId(id, this.first), entry), {
+            dict: {cache: dict!.options!.cache, ...rangeOptions(entry)},
+        }).catch(ignoreStatus("NOT_FOUND"));
         if (!found)
-            throw fail("FAILED_PRECONDITION", `the region ${entry.name} is left from an earlier dictionary ${this.spec.name}: run 'mcomp region drop `
-                + `${this.spec.region}', which drops this one, too`);
+            throw fail(
+                "FAILED_PRECONDITION",
+                `the region ${entry.name} is left from an earlier dictionary ${this.spec.name}: run 'mcomp region drop ` +
+                    `${this.spec.region}', which drops this one, too`,
+            );
         return found;
     }
 
@@ -156,22 +200,39 @@ export class Opener {
 
     private async send(entry: Entry, id: bigint, creation: OpenFields): Promise<OpenPartResult> {
         try {
-            const fields = {...creation, count: this.request.count, expectedBytes: this.expectedBytes.get(entry.name) ?? 0n};
-            const found = await sendOpen(this.access, entry, id, fields, this.options), {hashFirst, hashLast} = rangeOptions(entry);
-            if ((found.dict?.options?.hashFirst ?? 0) !== hashFirst || (found.dict?.options?.hashLast ?? 0) !== hashLast)
-                throw fail("DATA_LOSS", `the region ${entry.name} holds other keys than the region directory says: restore the dictionary from a snapshot, `
-                    + "or drop it");
+            const fields = {
+                ...creation,
+                count: this.request.count,
+                expectedBytes: this.expectedBytes.get(entry.name) ?? 0n,
+            };
+            const found = await sendOpen(this.access, entry, id, fields, this.options),
+                {hashFirst, hashLast} = rangeOptions(entry);
+            if (
+                (found.dict?.options?.hashFirst ?? 0) !== hashFirst ||
+                (found.dict?.options?.hashLast ?? 0) !== hashLast
+            )
+                throw fail(
+                    "DATA_LOSS",
+                    `the region ${entry.name} holds other keys than the region directory says: restore the dictionary from a snapshot, ` +
+                        "or drop it",
+                );
             return found;
         } catch (error) {
             // rights by name follow a region that moves
-            if (!(["NOT_FOUND", "OUT_OF_RANGE", "DATA_LOSS", "PERMISSION_DENIED"] as const).some((status) => hasStatus(error, status)))
+            if (
+                !(["NOT_FOUND", "OUT_OF_RANGE", "DATA_LOSS", "PERMISSION_DENIED"] as const).some((status) =>
+                    hasStatus(error, status),
+                )
+            )
                 throw error;
             const now = await this.access.regions(this.options).entries();
-            if (!hasEntry(now, entry) || !hasEntry(now, this.first))
-                throw new Moved();
+            if (!hasEntry(now, entry) || !hasEntry(now, this.first)) throw new Moved();
             if (entry.isSuspect && hasStatus(error, "PERMISSION_DENIED"))
-                throw fail("PERMISSION_DENIED", `region ${entry.name} is suspect, because a recovery could not verify whose data it holds: an administrator `
-                    + `must drop it, or run 'mcomp region trust ${entry.name}'`);
+                throw fail(
+                    "PERMISSION_DENIED",
+                    `region ${entry.name} is suspect, because a recovery could not verify whose data it holds: an administrator ` +
+                        `must drop it, or run 'mcomp region trust ${entry.name}'`,
+                );
             throw error;
         }
     }

@@ -9,7 +9,8 @@ interface Source {
     readonly store: QueueStore;
     /** A JobWait request is in flight. It stays so while the worker runs jobs of other queues. */
     isWatched: boolean;
-    /** The last take met an outage. The queue is skipped until its JobWait gets a response, so that it does not delay the others. */
+    /** The last take met an outage. The queue is skipped until its JobWait gets a response, so that it does not delay
+     *  the others. */
     isDown: boolean;
 }
 
@@ -22,23 +23,26 @@ export class QueueSelector<Value> {
     private readonly onStop = () => this.wake();
 
     /** `stop` ends the wait for a job. `interrupt` fires later, and also cancels a take that does not wait. */
-    constructor(stores: readonly QueueStore[], private readonly stop: AbortSignal, private readonly interrupt: Interruption) {
+    constructor(
+        stores: readonly QueueStore[],
+        private readonly stop: AbortSignal,
+        private readonly interrupt: Interruption,
+    ) {
         this.sources = stores.map((store) => ({store, isWatched: false, isDown: false}));
         stop.addEventListener("abort", this.onStop);
     }
 
-    /** Returns a job of the first queue that has one, waiting if necessary. Once `stop` has fired, it returns undefined or fails with CANCELLED. */
+    /** Returns a job of the first queue that has one, waiting if necessary. Once `stop` has fired, it returns undefined
+     *  or fails with CANCELLED. */
     async next(): Promise<Job<Value> | undefined> {
         const {sources, stop, interrupt} = this;
         if (sources.length === 1)
             return await takeJob(sources[0]!.store, {waitMs: Infinity, timeoutMs: Infinity, signal: stop}, interrupt);
         while (!stop.aborted) {
-            if (this.failure)
-                throw this.failure.error;
+            if (this.failure) throw this.failure.error;
             for (const source of sources) {
                 const job = source.isDown || stop.aborted ? undefined : await this.tryTake(source);
-                if (job)
-                    return job;
+                if (job) return job;
             }
             if (!stop.aborted && !this.failure) {
                 sources.forEach((source) => void this.watch(source));
@@ -55,26 +59,31 @@ export class QueueSelector<Value> {
     }
 
     private async tryTake(source: Source): Promise<Job<Value> | undefined> {
-        const {store} = source, {interrupt} = this;
+        const {store} = source,
+            {interrupt} = this;
         try {
-            return await takeJob(store, {timeoutMs: Math.min(store.defaultMs, store.context.connectTimeoutMs), signal: interrupt.signal}, interrupt);
+            return await takeJob(
+                store,
+                {timeoutMs: Math.min(store.defaultMs, store.context.connectTimeoutMs), signal: interrupt.signal},
+                interrupt,
+            );
         } catch (error) {
-            if (!isOutage(error))
-                throw error;
+            if (!isOutage(error)) throw error;
             source.isDown = true;
             void this.watch(source);
             return undefined;
         }
     }
 
-    /** Wakes next() when the queue has a job, or when waiting has failed for good. Does nothing if the queue is already being watched. */
+    /** Wakes next() when the queue has a job, or when waiting has failed for good. Does nothing if the queue is already
+     *  being watched. */
     private async watch(source: Source): Promise<void> {
-        if (source.isWatched)
-            return;
-        const {store} = source, options = {timeoutMs: REQUEST_WAIT_MS + store.defaultMs, signal: this.closing.signal};
+        if (source.isWatched) return;
+        const {store} = source,
+            options = {timeoutMs: REQUEST_WAIT_MS + store.defaultMs, signal: this.closing.signal};
         source.isWatched = true;
         try {
-            for (let isReady = false; !isReady;) {
+            for (let isReady = false; !isReady; ) {
                 try {
                     isReady = await store.waitForJob(REQUEST_WAIT_MS, options);
                     source.isDown = false;

@@ -6,8 +6,24 @@ import type {Context} from "../base/context.js";
 import {fail} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
-import {type Job as JobMessage, JobCancelSchema, JobDoneSchema, type JobGet, type JobGetResult, JobKeepSchema, JobPhase, JobPutSchema, JobPutUniqueSchema,
-    JobRetrySchema, type JobScanResult, JobTakeSchema, type JobWaitResult, type OpenPartResult, Refusal, type StepResult} from "../gen/mcomp_pb.js";
+import {
+    type Job as JobMessage,
+    JobCancelSchema,
+    JobDoneSchema,
+    type JobGet,
+    type JobGetResult,
+    JobKeepSchema,
+    JobPhase,
+    JobPutSchema,
+    JobPutUniqueSchema,
+    JobRetrySchema,
+    type JobScanResult,
+    JobTakeSchema,
+    type JobWaitResult,
+    type OpenPartResult,
+    Refusal,
+    type StepResult,
+} from "../gen/mcomp_pb.js";
 import type {GridAccess} from "./access.js";
 import type {Job} from "./job.js";
 import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
@@ -17,7 +33,8 @@ import {encode, encodeText} from "./values.js";
 
 const PREFIX = "jobs/"; // prefix of the region name
 const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
-const KEY_BYTES_MAX = 256, ERROR_BYTES_MAX = 1000;
+const KEY_BYTES_MAX = 256,
+    ERROR_BYTES_MAX = 1000;
 const BULK_JOBS = 64; // failed jobs that are retried or removed concurrently
 
 /** Options of {@link Grid.jobs}. */
@@ -30,12 +47,13 @@ export interface QueueOptions {
     readonly leaseMs?: number | undefined;
     /** Milliseconds before a job is retried after an error. Default 10000. */
     readonly pauseMs?: number | undefined;
-    /** Factor by which the pause grows with each attempt. If it is above 1, a random pause between half and all of that is used. Default 1. */
+    /** Factor by which the pause grows with each attempt. If it is above 1, a random pause between half and all of that
+     *  is used. Default 1. */
     readonly backoff?: number | undefined;
     /** Longest pause in milliseconds that `backoff` leads to. Default 3600000. */
     readonly maxPauseMs?: number | undefined;
-    /** Called by {@link Job.run} for each error, and when a job may run again because its lease expired or a {@link Worker} interrupted it. Default: print to
-     *  standard error. */
+    /** Called by {@link Job.run} for each error, and when a job may run again because its lease expired or a {@link
+     *  Worker} interrupted it. Default: print to standard error. */
     readonly onError?: ((error: unknown, job: Job) => void) | undefined;
 }
 
@@ -79,8 +97,7 @@ function encodeKey(key: JobKey): Uint8Array {
 }
 
 function encodeSelector(numberOrKey: number | JobKey): JobGet["job"] {
-    if (typeof numberOrKey !== "number")
-        return {case: "key", value: encodeKey(numberOrKey)};
+    if (typeof numberOrKey !== "number") return {case: "key", value: encodeKey(numberOrKey)};
     if (!(Number.isSafeInteger(numberOrKey) && numberOrKey >= 1))
         throw fail("INVALID_ARGUMENT", `${numberOrKey} is not a job number: use an integer from 1 on`);
     return {case: "number", value: BigInt(numberOrKey)};
@@ -88,9 +105,9 @@ function encodeSelector(numberOrKey: number | JobKey): JobGet["job"] {
 
 /** Returns an error's text as valid UTF-8, cut between characters to the length that a node keeps. */
 function encodeError(error: unknown): Uint8Array {
-    if (error === undefined)
-        return new Uint8Array();
-    const isError = error instanceof Error || types.isNativeError(error), bytes = new Uint8Array(ERROR_BYTES_MAX);
+    if (error === undefined) return new Uint8Array();
+    const isError = error instanceof Error || types.isNativeError(error),
+        bytes = new Uint8Array(ERROR_BYTES_MAX);
     const text = typeof error === "string" ? error : isError ? `${error.name}: ${error.message}` : inspect(error);
     return bytes.subarray(0, new TextEncoder().encodeInto(text, bytes).written);
 }
@@ -102,7 +119,13 @@ export function doneStep({number, token}: JobHandle): StepOp {
 
 /** Returns the step that puts a job back in its queue. */
 export function retryStep({number, token}: JobHandle, {delayMs, unused = false, error}: Retry): StepOp {
-    const value = create(JobRetrySchema, {number, token, delayMs: BigInt(toDurationMs(delayMs, "delayMs")), unused, error: encodeError(error)});
+    const value = create(JobRetrySchema, {
+        number,
+        token,
+        delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
+        unused,
+        error: encodeError(error),
+    });
     return {case: "jobRetry", value};
 }
 
@@ -121,8 +144,19 @@ export class QueueStore extends Structure implements LeaseQueue {
     private readonly maxPauseMs: number;
     readonly onError: NonNullable<QueueOptions["onError"]>;
 
-    constructor(access: GridAccess, name: string,
-        {size, attempts = 5, leaseMs = 30000, pauseMs = 10000, backoff = 1, maxPauseMs = 3600000, onError}: QueueOptions) {
+    constructor(
+        access: GridAccess,
+        name: string,
+        {
+            size,
+            attempts = 5,
+            leaseMs = 30000,
+            pauseMs = 10000,
+            backoff = 1,
+            maxPauseMs = 3600000,
+            onError,
+        }: QueueOptions,
+    ) {
         super(access, name, PREFIX + name, size, {jobs: {attempts}});
         if (!(Number.isInteger(attempts) && attempts >= 1 && attempts <= 10000))
             throw fail("INVALID_ARGUMENT", `attempts = ${attempts}: give a number from 1 to 10000`);
@@ -135,7 +169,9 @@ export class QueueStore extends Structure implements LeaseQueue {
         this.pauseMs = toDurationMs(pauseMs, "pauseMs");
         this.backoff = backoff;
         this.maxPauseMs = toDurationMs(maxPauseMs, "maxPauseMs");
-        this.onError = onError ?? ((error, job) => console.error(`mcomp: job ${job.number} of ${name}, attempt ${job.attempts}:`, error));
+        this.onError =
+            onError ??
+            ((error, job) => console.error(`mcomp: job ${job.number} of ${name}, attempt ${job.attempts}:`, error));
     }
 
     get context(): Context {
@@ -147,60 +183,88 @@ export class QueueStore extends Structure implements LeaseQueue {
     }
 
     protected override checkKind({jobs}: OpenPartResult): void {
-        if (!jobs)
-            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no job queue`);
+        if (!jobs) throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no job queue`);
     }
 
     /** Returns how a job is retried after its attempt number `attempts` has failed with this error. */
     retryAfter(attempts: number, error: unknown): Retry {
         const {pauseMs, backoff} = this;
-        if (backoff === 1 || pauseMs === 0)
-            return {delayMs: pauseMs, error};
+        if (backoff === 1 || pauseMs === 0) return {delayMs: pauseMs, error};
         const fullMs = Math.min(this.maxPauseMs, pauseMs * backoff ** (attempts - 1)); // the power may be Infinity
-        return {delayMs: fullMs / 2 + Math.random() * fullMs / 2, error};
+        return {delayMs: fullMs / 2 + (Math.random() * fullMs) / 2, error};
     }
 
     /** Returns the step that adds a job, unless `key` is given and in use. */
     putStep(value: unknown, delayMs: number, key?: JobKey): StepItem {
-        const step: StepOp = key !== undefined ? this.putUniqueStep(key, value, delayMs, 0)
-            : {case: "jobPut", value: create(JobPutSchema, {value: {value: encode(value)}, delayMs: BigInt(toDurationMs(delayMs, "delayMs"))})};
+        const step: StepOp =
+            key !== undefined
+                ? this.putUniqueStep(key, value, delayMs, 0)
+                : {
+                      case: "jobPut",
+                      value: create(JobPutSchema, {
+                          value: {value: encode(value)},
+                          delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
+                      }),
+                  };
         return {structure: this, step, text: `a new job of ${this.name}`, value: ({number}) => Number(number)};
     }
 
     /** Returns the step that adds a job with a key. `periodMs` is 0 unless the job is periodic. */
     putUniqueStep(key: JobKey, value: unknown, delayMs: number, periodMs: number): StepOp {
-        return {case: "jobPutUnique", value: create(JobPutUniqueSchema, {key: encodeKey(key), value: {value: encode(value)},
-            delayMs: BigInt(toDurationMs(delayMs, "delayMs")), periodMs: BigInt(periodMs)})};
+        return {
+            case: "jobPutUnique",
+            value: create(JobPutUniqueSchema, {
+                key: encodeKey(key),
+                value: {value: encode(value)},
+                delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
+                periodMs: BigInt(periodMs),
+            }),
+        };
     }
 
     async get(numberOrKey: number | JobKey, options: CallOptions): Promise<JobMessage | undefined> {
         const job = encodeSelector(numberOrKey);
-        return (await this.query<JobGetResult>(({part}) => ({case: "jobGet", value: {part, job}}), "jobGet", options)).job;
+        return (await this.query<JobGetResult>(({part}) => ({case: "jobGet", value: {part, job}}), "jobGet", options))
+            .job;
     }
 
     async cancel(numberOrKey: number | JobKey, options: CallOptions): Promise<boolean> {
-        return await this.tryStep({case: "jobCancel", value: create(JobCancelSchema, {job: encodeSelector(numberOrKey)})}, options) !== undefined;
+        return (
+            (await this.tryStep(
+                {case: "jobCancel", value: create(JobCancelSchema, {job: encodeSelector(numberOrKey)})},
+                options,
+            )) !== undefined
+        );
     }
 
     /** Waits for up to `waitMs` until a job can be taken, and returns whether one can. Takes nothing. */
     async waitForJob(waitMs: number, options: CallOptions): Promise<boolean> {
-        return (await this.query<JobWaitResult>(({part}) => ({case: "jobWait", value: {part, waitMs}}), "jobWait", options)).ready;
+        return (
+            await this.query<JobWaitResult>(({part}) => ({case: "jobWait", value: {part, waitMs}}), "jobWait", options)
+        ).ready;
     }
 
     /** Takes a job, or returns undefined if there is none. A job that arrives after the call has failed is released. */
     async take(lease: Lease, waitMs: number, options: CallOptions): Promise<JobMessage | undefined> {
-        const onLateResult = ({jobs}: StepResult) => jobs.forEach((job) => {
-            const unwanted = new Lease(this);
-            unwanted.start(job);
-            void unwanted.release();
-        });
+        const onLateResult = ({jobs}: StepResult) =>
+            jobs.forEach((job) => {
+                const unwanted = new Lease(this);
+                unwanted.start(job);
+                void unwanted.release();
+            });
         const take: StepOp = {case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})};
         try {
-            return (await this.step(take, {...options, waitMs, onLateResult, onSend: (location, name) => lease.recordTake(location, name)})).jobs[0];
+            return (
+                await this.step(take, {
+                    ...options,
+                    waitMs,
+                    onLateResult,
+                    onSend: (location, name) => lease.recordTake(location, name),
+                })
+            ).jobs[0];
         } catch (error) {
             lease.dropTake(!(error instanceof StepRefusedError));
-            if (error instanceof StepRefusedError)
-                return undefined;
+            if (error instanceof StepRefusedError) return undefined;
             throw error;
         }
     }
@@ -211,14 +275,16 @@ export class QueueStore extends Structure implements LeaseQueue {
             await this.step(step, options);
             return true;
         } catch (error) {
-            if (error instanceof StepRefusedError && error.refusal === Refusal.JOB_LOST)
-                return false;
+            if (error instanceof StepRefusedError && error.refusal === Refusal.JOB_LOST) return false;
             throw error;
         }
     }
 
     renew({number, token}: Lease): Promise<boolean> {
-        return this.applyLeasedStep({case: "jobKeep", value: create(JobKeepSchema, {number, token, leaseMs: this.leaseMs})}, {});
+        return this.applyLeasedStep(
+            {case: "jobKeep", value: create(JobKeepSchema, {number, token, leaseMs: this.leaseMs})},
+            {},
+        );
     }
 
     done(lease: Lease, options: StepOptions): Promise<boolean> {
@@ -232,8 +298,15 @@ export class QueueStore extends Structure implements LeaseQueue {
 
     release(lease: Lease, hasFailed: boolean): Promise<boolean> {
         const options = {timeoutMs: EXIT_TIMEOUT_MS, allowWhileClosing: true};
-        return lease.isDone ? this.done(lease, options)
-            : this.retry(lease, hasFailed ? this.retryAfter(lease.attempts, `the worker exited with status ${process.exitCode}`) : UNUSED, options);
+        return lease.isDone
+            ? this.done(lease, options)
+            : this.retry(
+                  lease,
+                  hasFailed
+                      ? this.retryAfter(lease.attempts, `the worker exited with status ${process.exitCode}`)
+                      : UNUSED,
+                  options,
+              );
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {
@@ -241,26 +314,36 @@ export class QueueStore extends Structure implements LeaseQueue {
         return {waiting: Number(waiting), delayed: Number(delayed), taken: Number(taken), failed: Number(failed)};
     }
 
-    /** Scans from a cursor until it has `limit` failed jobs, and sorts them by number. `next` is 0 at the end. Nodes of version 0.3 may exceed the limit. */
+    /** Scans from a cursor until it has `limit` failed jobs, and sorts them by number. `next` is 0 at the end. Nodes of
+     *  version 0.3 may exceed the limit. */
     async scanFailed(from: bigint, limit: number, options: CallOptions): Promise<{jobs: JobMessage[]; next: bigint}> {
         const found: JobMessage[] = [];
         do {
             const fields = {from, onlyFailed: true, limit: Math.min(limit - found.length, 0xffffffff)};
-            const {jobs, next} = await this.query<JobScanResult>(({part}) => ({case: "jobScan", value: {part, ...fields}}), "jobScan", options);
+            const {jobs, next} = await this.query<JobScanResult>(
+                ({part}) => ({case: "jobScan", value: {part, ...fields}}),
+                "jobScan",
+                options,
+            );
             found.push(...jobs.filter(({phase}) => phase === JobPhase.FAILED));
             from = next;
         } while (from > 0n && found.length < limit);
         return {jobs: found.sort((a, b) => Number(a.number - b.number)), next: from};
     }
 
-    /** Applies a step to each failed job at most once, even if it fails again meanwhile. Returns the number of jobs that were changed. */
+    /** Applies a step to each failed job at most once, even if it fails again meanwhile. Returns the number of jobs
+     *  that were changed. */
     async changeFailed(stepFor: (job: JobHandle) => StepOp, options: CallOptions): Promise<number> {
         const seen = new Set<bigint>();
-        let changed = 0, from = 0n;
+        let changed = 0,
+            from = 0n;
         do {
-            const {jobs, next} = await this.scanFailed(from, BULK_JOBS, options), unseen = jobs.filter(({number}) => !seen.has(number));
+            const {jobs, next} = await this.scanFailed(from, BULK_JOBS, options),
+                unseen = jobs.filter(({number}) => !seen.has(number));
             unseen.forEach(({number}) => seen.add(number));
-            changed += (await awaitAll(unseen.map((job) => this.applyLeasedStep(stepFor(job), options)))).filter(Boolean).length;
+            changed += (await awaitAll(unseen.map((job) => this.applyLeasedStep(stepFor(job), options)))).filter(
+                Boolean,
+            ).length;
             from = next;
         } while (from > 0n);
         return changed;

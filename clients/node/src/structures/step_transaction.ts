@@ -16,8 +16,9 @@ import {keyOf, type StepOp, type Structure} from "./structure.js";
 export interface RefusedStep {
     /** Zero-based index among the transaction's dictionary and queue changes. */
     readonly step: number;
-    /** `present`: the key exists. `absent`: it does not. `version`: the entry has changed, or is missing. `jobLost`: the job is done, or another worker has
-     *  taken it. `type`: the value is not a number of this type. `range`: the sum overflows 64 bits. */
+    /** `present`: the key exists. `absent`: it does not. `version`: the entry has changed, or is missing. `jobLost`:
+     *  the job is done, or another worker has taken it. `type`: the value is not a number of this type. `range`: the
+     *  sum overflows 64 bits. */
     readonly reason: "present" | "absent" | "version" | "jobLost" | "type" | "range" | "other";
     /** Human-readable description of the refusal. */
     readonly text: string;
@@ -29,7 +30,8 @@ export interface StepItem {
     readonly step: StepOp;
     /** Describes the step's target, for error messages. */
     readonly text: string;
-    /** The step has a version as its condition, so a key that is present or absent is reported as having another version. */
+    /** The step has a version as its condition, so a key that is present or absent is reported as having another
+     *  version. */
     readonly hasVersion?: boolean;
     /** Converts the step's result to the value that the caller gets. */
     readonly value: (result: StepResult) => unknown;
@@ -60,7 +62,12 @@ class StepPlan extends Plan {
     readonly results: StepResult[] = [];
     refused: {readonly step: number; readonly refusal: Refusal} | undefined;
 
-    constructor(items: Items, context: Context, private readonly steps: readonly StepItem[], readonly locations: readonly PartLocation[]) {
+    constructor(
+        items: Items,
+        context: Context,
+        private readonly steps: readonly StepItem[],
+        readonly locations: readonly PartLocation[],
+    ) {
         super(items, context);
         locations.forEach(({node, part}, number) => {
             const share = this.shareOn(node, 0) as StepPlanShare;
@@ -79,26 +86,35 @@ class StepPlan extends Plan {
     }
 
     override changes(outcome: Outcome): RangeOutcome[] {
-        return [...super.changes(outcome), ...(this.locations ?? []).map(({part: {address, length}}) => ({address, length, outcome}))];
+        return [
+            ...super.changes(outcome),
+            ...(this.locations ?? []).map(({part: {address, length}}) => ({address, length, outcome})),
+        ];
     }
 
     override message(share: Share): ReturnType<Plan["message"]> {
-        const steps = (share as StepPlanShare).steps.map((number) => create(StepSchema, {part: this.locations[number]!.part, step: this.steps[number]!.step}));
+        const steps = (share as StepPlanShare).steps.map((number) =>
+            create(StepSchema, {part: this.locations[number]!.part, step: this.steps[number]!.step}),
+        );
         return {...super.message(share), steps};
     }
 
     override takeData(share: Share, result: TransactionResult): boolean {
-        const numbers = (share as StepPlanShare).steps, length = share.answerBytes;
-        const steps = result.steps.length > 0 ? result.steps : parseStepResults(result.answer.subarray(length), numbers.length);
-        if (steps?.length !== numbers.length || !super.takeData(share, {...result, answer: result.answer.subarray(0, length)}))
+        const numbers = (share as StepPlanShare).steps,
+            length = share.answerBytes;
+        const steps =
+            result.steps.length > 0 ? result.steps : parseStepResults(result.answer.subarray(length), numbers.length);
+        if (
+            steps?.length !== numbers.length ||
+            !super.takeData(share, {...result, answer: result.answer.subarray(0, length)})
+        )
             return false;
-        numbers.forEach((number, i) => this.results[number] = steps[i]!);
+        numbers.forEach((number, i) => (this.results[number] = steps[i]!));
         return true;
     }
 
     override takeFailed(share: Share, result: TransactionResult): boolean {
-        if (result.refusal === Refusal.UNSPECIFIED)
-            return super.takeFailed(share, result);
+        if (result.refusal === Refusal.UNSPECIFIED) return super.takeFailed(share, result);
         const step = (share as StepPlanShare).steps[result.refusedStep];
         this.refused = step === undefined ? undefined : {step, refusal: result.refusal};
         return step !== undefined;
@@ -113,42 +129,64 @@ export interface StepCommitResult {
 }
 
 /** Commits a transaction that has steps. Opens or creates their regions first, and grows full ones if possible. */
-export async function commitWithSteps(items: Items, steps: readonly StepItem[], context: Context, options: CommitOptions, defaultMs: number)
-    : Promise<StepCommitResult> {
-    const {timeoutMs, signal} = options, callOptions: CallOptions = {timeoutMs, signal};
+export async function commitWithSteps(
+    items: Items,
+    steps: readonly StepItem[],
+    context: Context,
+    options: CommitOptions,
+    defaultMs: number,
+): Promise<StepCommitResult> {
+    const {timeoutMs, signal} = options,
+        callOptions: CallOptions = {timeoutMs, signal};
     if (options.waitMs)
-        throw new McompError({status: "INVALID_ARGUMENT", text: "a transaction that changes dictionaries or queues cannot wait: leave out waitMs, or those"});
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: "a transaction that changes dictionaries or queues cannot wait: leave out waitMs, or those",
+        });
     for (;;) {
         const locations: PartLocation[] = [];
-        for (const {structure, step} of steps)
-            locations.push(await structure.locate(keyOf(step), callOptions));
-        for (const {structure} of steps)
-            structure.shareNodesWith(context);
+        for (const {structure, step} of steps) locations.push(await structure.locate(keyOf(step), callOptions));
+        for (const {structure} of steps) structure.shareNodesWith(context);
         const plan = new StepPlan(items, context, steps, locations);
         try {
             if (await new Run(context, plan, options, defaultMs).run()) {
-                for (const {onDone} of steps)
-                    onDone?.();
+                for (const {onDone} of steps) onDone?.();
                 return {plan, committed: true, steps: steps.map(({value}, i) => value(plan.results[i]!))};
             }
         } catch (error) {
             if (hasStatus(error, "UNIMPLEMENTED") && error.node !== undefined)
-                throw new McompError({status: "UNIMPLEMENTED", node: error.node, cause: error, ranges: error.ranges,
-                    text: `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in `
-                        + "transactions on one node: upgrade the servers first"});
-            if (!hasStatus(error, "NOT_FOUND"))
-                throw error;
-            steps.forEach(({structure}, i) => structure.invalidate(locations[i]!)); // a part has moved, been split or been replaced since it was opened
+                throw new McompError({
+                    status: "UNIMPLEMENTED",
+                    node: error.node,
+                    cause: error,
+                    ranges: error.ranges,
+                    text:
+                        `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in ` +
+                        "transactions on one node: upgrade the servers first",
+                });
+            if (!hasStatus(error, "NOT_FOUND")) throw error;
+            // a part has moved, been split or been replaced since it was opened
+            steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));
             continue;
         }
         const {refused} = plan;
-        if (!refused)
-            return {plan, committed: false};
-        const {structure, text, hasVersion} = steps[refused.step]!, location = locations[refused.step]!;
+        if (!refused) return {plan, committed: false};
+        const {structure, text, hasVersion} = steps[refused.step]!,
+            location = locations[refused.step]!;
         if (refused.refusal !== Refusal.FULL) {
-            const [reason, explanation] = REASONS[hasVersion ? Refusal.VERSION : refused.refusal]
-                ?? ["other", `the node refused it (${Refusal[refused.refusal]})`];
-            return {plan, committed: false, refused: {step: refused.step, reason, text: `step ${refused.step}, ${text}: ${explanation}; nothing was changed`}};
+            const [reason, explanation] = REASONS[hasVersion ? Refusal.VERSION : refused.refusal] ?? [
+                "other",
+                `the node refused it (${Refusal[refused.refusal]})`,
+            ];
+            return {
+                plan,
+                committed: false,
+                refused: {
+                    step: refused.step,
+                    reason,
+                    text: `step ${refused.step}, ${text}: ${explanation}; nothing was changed`,
+                },
+            };
         }
         await structure.grow(location, callOptions);
         structure.invalidate(location);

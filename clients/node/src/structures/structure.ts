@@ -52,7 +52,11 @@ class StepWork extends Work {
     refusal = Refusal.UNSPECIFIED;
     private readonly part: Part;
 
-    constructor(location: PartLocation, private readonly step: StepOp, {onLateResult, onSend}: StepOptions) {
+    constructor(
+        location: PartLocation,
+        private readonly step: StepOp,
+        {onLateResult, onSend}: StepOptions,
+    ) {
         super();
         this.part = location.part;
         this.shares = [new StepShare(location.node)];
@@ -66,7 +70,14 @@ class StepWork extends Work {
 
     override message(): ReturnType<Work["message"]> {
         const {part, step} = this; // build a literal, because create() would dominate the cost of this call
-        return {$typeName: "mcomp.v1.Items", compares: [], reads: [], writes: [], adds: [], steps: [{$typeName: "mcomp.v1.Step", part, step}]} satisfies Items;
+        return {
+            $typeName: "mcomp.v1.Items",
+            compares: [],
+            reads: [],
+            writes: [],
+            adds: [],
+            steps: [{$typeName: "mcomp.v1.Step", part, step}],
+        } satisfies Items;
     }
 
     override takeData(_share: Share, {steps, answer}: TransactionResult): boolean {
@@ -82,10 +93,11 @@ class StepWork extends Work {
 
 /** Returns the key of a dictionary step, or 0 for other steps. */
 export function keyOf(step: StepOp): Uint8Array | 0 {
-    return step.case === "jobPutUnique" ? 0 : (step.value as {key?: Uint8Array} | undefined)?.key ?? 0;
+    return step.case === "jobPutUnique" ? 0 : ((step.value as {key?: Uint8Array} | undefined)?.key ?? 0);
 }
 
-/** Like Promise.all(), but waits for all promises even if one is rejected, so that no request is in flight when the caller gets the error. */
+/** Like Promise.all(), but waits for all promises even if one is rejected, so that no request is in flight when the
+ *  caller gets the error. */
 export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {
     await Promise.allSettled(promises);
     return Promise.all(promises);
@@ -95,20 +107,28 @@ export abstract class Structure extends BackingRegions {
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
         if (hasStatus(error, "UNIMPLEMENTED"))
-            throw new McompError({status: "UNIMPLEMENTED", node: location.node, cause: error, ranges: error.ranges,
-                text: `the server of node ${location.node} is of an earlier release, which cannot do this with ${this.name}: upgrade the servers first`});
-        if (!hasStatus(error, "NOT_FOUND"))
-            throw error;
+            throw new McompError({
+                status: "UNIMPLEMENTED",
+                node: location.node,
+                cause: error,
+                ranges: error.ranges,
+                text: `the server of node ${location.node} is of an earlier release, which cannot do this with ${this.name}: upgrade the servers first`,
+            });
+        if (!hasStatus(error, "NOT_FOUND")) throw error;
         this.invalidate(location);
     }
 
     /** Sends a read-only request to the part with this key or hash. `op` is called for each attempt. */
-    async query<Result extends object>(op: (location: PartLocation) => Op, kind: ResultKind, options: CallOptions,
-        keyOrHash: Uint8Array | number = 0): Promise<Result> {
+    async query<Result extends object>(
+        op: (location: PartLocation) => Op,
+        kind: ResultKind,
+        options: CallOptions,
+        keyOrHash: Uint8Array | number = 0,
+    ): Promise<Result> {
         for (;;) {
-            const location = this.cachedLocation(keyOrHash) ?? await this.locate(keyOrHash, options);
+            const location = this.cachedLocation(keyOrHash) ?? (await this.locate(keyOrHash, options));
             try {
-                return await this.access.request(location.node, op(location), kind, options) as Result;
+                return (await this.access.request(location.node, op(location), kind, options)) as Result;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
             }
@@ -119,7 +139,10 @@ export abstract class Structure extends BackingRegions {
     checkValueLength(length: number): void {
         const {maxMessage} = this.access.context.config;
         if (length > maxMessage)
-            throw fail("INVALID_ARGUMENT", `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`);
+            throw fail(
+                "INVALID_ARGUMENT",
+                `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`,
+            );
     }
 
     /** Like step(), but returns undefined if the node refuses the step. */
@@ -127,35 +150,38 @@ export abstract class Structure extends BackingRegions {
         try {
             return await this.step(step, options);
         } catch (error) {
-            if (error instanceof StepRefusedError)
-                return undefined;
+            if (error instanceof StepRefusedError) return undefined;
             throw error;
         }
     }
 
     /** Executes one step as a transaction. Grows the structure if it is full. Errors: StepRefusedError. */
     async step(step: StepOp, options: StepOptions): Promise<StepResult> {
-        if (!options.allowWhileClosing)
-            this.access.checkOpen();
-        const isPut = step.case === "dictPut" || step.case === "dictPutKeepExpiry" || step.case === "jobPut" || step.case === "jobPutUnique";
+        if (!options.allowWhileClosing) this.access.checkOpen();
+        const isPut =
+            step.case === "dictPut" ||
+            step.case === "dictPutKeepExpiry" ||
+            step.case === "jobPut" ||
+            step.case === "jobPutUnique";
         const content = isPut ? step.value.value?.value.value : undefined;
-        if (content instanceof Uint8Array)
-            this.checkValueLength(content.length);
-        const {context, defaultMs} = this.access, operation = operationName(step.case!), key = options.hash ?? keyOf(step);
+        if (content instanceof Uint8Array) this.checkValueLength(content.length);
+        const {context, defaultMs} = this.access,
+            operation = operationName(step.case!),
+            key = options.hash ?? keyOf(step);
         const waitEnd = options.waitMs ? now() + options.waitMs : 0;
         for (;;) {
-            const location = this.cachedLocation(key) ?? await this.locate(key, options), work = new StepWork(location, step, options);
+            const location = this.cachedLocation(key) ?? (await this.locate(key, options)),
+                work = new StepWork(location, step, options);
             try {
-                if (await new Run(context, work, options, defaultMs, false, operation).run())
-                    return work.result!;
+                if (await new Run(context, work, options, defaultMs, false, operation).run()) return work.result!;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
-                if (waitEnd) // the wait does not start over when the queue moves
+                if (waitEnd)
+                    // the wait does not start over when the queue moves
                     options = {...options, waitMs: Math.max(0, waitEnd - now())};
                 continue;
             }
-            if (work.refusal !== Refusal.FULL)
-                throw new StepRefusedError(work.refusal);
+            if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
             await this.grow(location, options);
             this.invalidate(location);
         }

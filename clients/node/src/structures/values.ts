@@ -6,19 +6,25 @@ import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
 import type {Content, ItemValue, ValueDecoder} from "../wire/batches.js";
 import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
-const INT64_MIN = -(1n << 63n), INT64_MAX = (1n << 63n) - 1n, VALUE_BYTES_MAX = 1 << 20;
+const INT64_MIN = -(1n << 63n),
+    INT64_MAX = (1n << 63n) - 1n,
+    VALUE_BYTES_MAX = 1 << 20;
 
 /** Returns the bytes. Errors: INVALID_ARGUMENT if they exceed the maximum value size. */
 function checkSize<Bytes extends Content>(bytes: Bytes): Bytes {
     if (bytes.length > VALUE_BYTES_MAX)
-        throw fail("INVALID_ARGUMENT", `a value of ${bytes.length} bytes: values have up to 1 MiB. Store it in parts, or in a region`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `a value of ${bytes.length} bytes: values have up to 1 MiB. Store it in parts, or in a region`,
+        );
     return bytes;
 }
 
 /** Encodes text as UTF-8. Errors: INVALID_ARGUMENT if it has an unpaired surrogate. */
 export function encodeText(text: string, what: string): Buffer {
     const bytes = Buffer.from(text);
-    if (bytes.length !== text.length) // ASCII needs no check
+    if (bytes.length !== text.length)
+        // ASCII needs no check
         checkWellFormed(text, what);
     return bytes;
 }
@@ -30,7 +36,8 @@ export function isAscii(text: string): boolean {
 
 /** Returns the text, or a copy of the bytes if they are not UTF-8. */
 export function decodeText(bytes: Uint8Array): string | Buffer {
-    const copy = Buffer.from(bytes), text = copy.toString();
+    const copy = Buffer.from(bytes),
+        text = copy.toString();
     return text.includes("\ufffd") && !copy.equals(Buffer.from(text)) ? copy : text;
 }
 
@@ -44,10 +51,8 @@ function decodeJSON(bytes: Uint8Array, text = decodeText(bytes)): unknown {
 
 /** Converts a JavaScript value to its stored form. Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function encode(value: unknown): Stored["value"] {
-    if (typeof value === "string")
-        return {case: "text", value: checkSize(encodeText(value, "the value"))};
-    if (value instanceof Uint8Array)
-        return {case: "data", value: Buffer.from(checkSize(value))}; // copied, so that a retry sends the same bytes
+    if (typeof value === "string") return {case: "text", value: checkSize(encodeText(value, "the value"))};
+    if (value instanceof Uint8Array) return {case: "data", value: Buffer.from(checkSize(value))}; // copied, so that a retry sends the same bytes
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
         return {case: "real", value};
     if (typeof value === "number" || typeof value === "bigint") {
@@ -61,29 +66,34 @@ export function encode(value: unknown): Stored["value"] {
 
 /** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
 export function encodeInPlace(value: unknown): ItemValue {
-    if (value instanceof Uint8Array)
-        return {case: "data", value: checkSize(value)};
+    if (value instanceof Uint8Array) return {case: "data", value: checkSize(value)};
     return typeof value === "string" && isAscii(value) ? {case: "text", value: checkSize(value)} : encode(value);
 }
 
-/** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is returned as a Buffer. */
+/** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is
+ *  returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
     switch (value.case) {
-        case "text": return decodeText(value.value);
-        case "json": return decodeJSON(value.value);
-        case "data": return Buffer.from(value.value);
-        case "integer": return Number.isSafeInteger(Number(value.value)) ? Number(value.value) : value.value;
-        default: return value.value;
+        case "text":
+            return decodeText(value.value);
+        case "json":
+            return decodeJSON(value.value);
+        case "data":
+            return Buffer.from(value.value);
+        case "integer":
+            return Number.isSafeInteger(Number(value.value)) ? Number(value.value) : value.value;
+        default:
+            return value.value;
     }
 }
 
 /** Decodes the values of a batch as decode() does, but without copying them first. */
 export const VALUE_DECODER: ValueDecoder = {
     content(type, data, start, end) {
-        if (type === "data")
-            return data.subarray(start, end);
-        const decoded = data.toString(undefined, start, end), text = decoded.includes("\ufffd") ? decodeText(data.subarray(start, end)) : decoded;
+        if (type === "data") return data.subarray(start, end);
+        const decoded = data.toString(undefined, start, end),
+            text = decoded.includes("\ufffd") ? decodeText(data.subarray(start, end)) : decoded;
         return type === "text" ? text : decodeJSON(data.subarray(start, end), text);
     },
     message: decode,

@@ -9,25 +9,28 @@ import {QueueSelector} from "./queue_selector.js";
 import {type QueueStore, toDurationMs} from "./queue_store.js";
 
 const STOP_SIGNALS = ["SIGTERM", "SIGINT"] as const;
-const RELEASE_MS = 800; // with the default grace period and Grid.close(), a stop takes less than the 10 s that Docker waits
+// with the default grace period and Grid.close(), a stop takes less than the 10 s that Docker waits
+const RELEASE_MS = 800;
 
 /** Options of {@link Grid.worker}. */
 export interface WorkerOptions {
-    /** Milliseconds that a running job has to finish after the worker was stopped. Default 8000, which is less than Docker waits. */
+    /** Milliseconds that a running job has to finish after the worker was stopped. Default 8000, which is less than
+     *  Docker waits. */
     readonly graceMs?: number | undefined;
     /** Stops the worker when it fires, as {@link Worker.stop} does. */
     readonly signal?: AbortSignal | undefined;
-    /** @internal Milliseconds for returning a job after the grace period. Tests raise it, because their machine may be overloaded. */
+    /** @internal Milliseconds for returning a job after the grace period. Tests raise it, because their machine may be
+     *  overloaded. */
     readonly releaseMs?: number | undefined;
 }
 
-/** The signal handlers of the running workers. They share one listener, so that any number of them causes no warning about a leak. */
+/** The signal handlers of the running workers. They share one listener, so that any number of them causes no warning
+ *  about a leak. */
 const signalHandlers = new Set<() => void>();
 const dispatchSignal = () => signalHandlers.forEach((handler) => handler());
 
 function addSignalHandler(handler: () => void): void {
-    if (signalHandlers.size === 0)
-        STOP_SIGNALS.forEach((name) => process.on(name, dispatchSignal));
+    if (signalHandlers.size === 0) STOP_SIGNALS.forEach((name) => process.on(name, dispatchSignal));
     signalHandlers.add(handler);
 }
 
@@ -36,11 +39,12 @@ function removeSignalHandler(handler: () => void): void {
         STOP_SIGNALS.forEach((name) => process.off(name, dispatchSignal));
 }
 
-/** Takes jobs from one or more queues, always from the first that has one. Create it with {@link Grid.worker}. For concurrency, run several loops.
+/** Takes jobs from one or more queues, always from the first that has one. Create it with {@link Grid.worker}. For
+ *  concurrency, run several loops.
  *
- *  On {@link stop}, SIGTERM or SIGINT, it takes no more jobs, and its loops end when their jobs have finished. A job that is still running after `graceMs`, or
- *  at a second signal, is interrupted: its `lost` signal fires, and it goes back to its queue without spending an attempt. The worker handles these signals
- *  only while a loop is running. */
+ *  On {@link stop}, SIGTERM or SIGINT, it takes no more jobs, and its loops end when their jobs have finished. A job
+ *  that is still running after `graceMs`, or at a second signal, is interrupted: its `lost` signal fires, and it goes
+ *  back to its queue without spending an attempt. The worker handles these signals only while a loop is running. */
 export class Worker<Value = unknown> {
     private readonly graceMs: number;
     private readonly releaseMs: number;
@@ -53,15 +57,16 @@ export class Worker<Value = unknown> {
     private readonly onAbort = () => this.stop();
     private readonly onSignal = () => {
         this.stop();
-        if (this.wasSignalled)
-            this.interrupting.abort();
+        if (this.wasSignalled) this.interrupting.abort();
         this.wasSignalled = true;
     };
 
     /** @internal Use {@link Grid.worker}. */
-    constructor(private readonly stores: readonly QueueStore[], {graceMs = 8000, signal, releaseMs = RELEASE_MS}: WorkerOptions) {
-        if (stores.length === 0)
-            throw fail("INVALID_ARGUMENT", "a worker needs at least one queue");
+    constructor(
+        private readonly stores: readonly QueueStore[],
+        {graceMs = 8000, signal, releaseMs = RELEASE_MS}: WorkerOptions,
+    ) {
+        if (stores.length === 0) throw fail("INVALID_ARGUMENT", "a worker needs at least one queue");
         this.graceMs = toDurationMs(graceMs, "graceMs");
         this.releaseMs = releaseMs;
         this.signal = signal;
@@ -70,42 +75,49 @@ export class Worker<Value = unknown> {
 
     /** Makes the worker stop gracefully, and returns at once. A worker that was stopped cannot be started again. */
     stop(): void {
-        if (this.stopping.signal.aborted)
-            return;
+        if (this.stopping.signal.aborted) return;
         this.stopping.abort();
-        if (this.loops > 0)
-            this.graceTimer = callAt(now() + this.graceMs, () => this.interrupting.abort());
+        if (this.loops > 0) this.graceTimer = callAt(now() + this.graceMs, () => this.interrupting.abort());
     }
 
-    /** Runs each job with {@link Job.run} until the worker is stopped. It does not wait for `work` to return once the job has been interrupted. */
+    /** Runs each job with {@link Job.run} until the worker is stopped. It does not wait for `work` to return once the
+     *  job has been interrupted. */
     async run(work: (data: Value, job: Job<Value>) => unknown): Promise<void> {
         if (typeof work !== "function" || types.isGeneratorFunction(work))
-            throw new TypeError("run() needs an ordinary or async function; a generator function would not run its jobs");
+            throw new TypeError(
+                "run() needs an ordinary or async function; a generator function would not run its jobs",
+            );
         const {signal} = this.interrupting;
         for await (const job of this) {
-            await job.run((data) => new Promise((resolve, reject) => {
-                const onInterrupt = () => reject(signal.reason);
-                signal.addEventListener("abort", onInterrupt);
-                void (async () => work(data, job))().then(resolve, reject).finally(() => signal.removeEventListener("abort", onInterrupt));
-            }));
+            await job.run(
+                (data) =>
+                    new Promise((resolve, reject) => {
+                        const onInterrupt = () => reject(signal.reason);
+                        signal.addEventListener("abort", onInterrupt);
+                        void (async () => work(data, job))()
+                            .then(resolve, reject)
+                            .finally(() => signal.removeEventListener("abort", onInterrupt));
+                    }),
+            );
         }
     }
 
-    /** Supports `for await (const job of worker)`. Finish each job before the next iteration, as with {@link Queue.each}. */
+    /** Supports `for await (const job of worker)`. Finish each job before the next iteration, as with {@link
+     *  Queue.each}. */
     async *[Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
         const stop = this.stopping.signal;
-        const selector = new QueueSelector<Value>(this.stores, stop, {signal: this.interrupting.signal, releaseMs: this.releaseMs});
+        const selector = new QueueSelector<Value>(this.stores, stop, {
+            signal: this.interrupting.signal,
+            releaseMs: this.releaseMs,
+        });
         this.enterLoop();
         try {
             while (!stop.aborted) {
                 const job = await selector.next().catch((error: unknown) => {
-                    if (!stop.aborted || !hasStatus(error, "CANCELLED"))
-                        throw error;
+                    if (!stop.aborted || !hasStatus(error, "CANCELLED")) throw error;
                 });
-                if (job && stop.aborted)
-                    await job.abandon(true);
-                else if (job)
-                    yield* this.supervise(job);
+                if (job && stop.aborted) await job.abandon(true);
+                else if (job) yield* this.supervise(job);
             }
         } finally {
             selector.close();
@@ -113,10 +125,12 @@ export class Worker<Value = unknown> {
         }
     }
 
-    /** Yields a job to the loop's body. Releases the job if it is interrupted, or if the loop exits without finishing it. */
+    /** Yields a job to the loop's body. Releases the job if it is interrupted, or if the loop exits without finishing
+     *  it. */
     private async *supervise(job: Job<Value>): AsyncGenerator<Job<Value>, void, undefined> {
         const {signal} = this.interrupting;
-        let interruption: Promise<void> | undefined, exitedEarly = true;
+        let interruption: Promise<void> | undefined,
+            exitedEarly = true;
         const onInterrupt = () => void (interruption = job.interrupt()).catch(() => {}); // the error is thrown below
         signal.addEventListener("abort", onInterrupt);
         try {
@@ -125,22 +139,19 @@ export class Worker<Value = unknown> {
         } finally {
             signal.removeEventListener("abort", onInterrupt);
             await interruption;
-            if (exitedEarly)
-                await job.abandon(this.stopping.signal.aborted);
+            if (exitedEarly) await job.abandon(this.stopping.signal.aborted);
         }
     }
 
     private enterLoop(): void {
-        if (this.signal?.aborted)
-            this.stop();
+        if (this.signal?.aborted) this.stop();
         this.loops++;
         this.signal?.addEventListener("abort", this.onAbort);
         addSignalHandler(this.onSignal);
     }
 
     private leaveLoop(): void {
-        if (--this.loops > 0)
-            return;
+        if (--this.loops > 0) return;
         clearTimeout(this.graceTimer);
         this.signal?.removeEventListener("abort", this.onAbort);
         removeSignalHandler(this.onSignal);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Fast path for a single-node transaction that commits at once. On any other outcome, an Attempt takes over the request as if it had sent it.
+// Fast path for a single-node transaction that commits at once. On any other outcome, an Attempt takes over the request
+// as if it had sent it.
 import {now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {Connection} from "../conn/connection.js";
@@ -21,7 +22,11 @@ export class FastPath implements TxnOwner {
     readonly deadline: number;
     private readonly piece: TxnPiece;
 
-    constructor(private readonly user: FastPathUser, private readonly conn: Connection, private readonly lane: Lane) {
+    constructor(
+        private readonly user: FastPathUser,
+        private readonly conn: Connection,
+        private readonly lane: Lane,
+    ) {
         this.deadline = executeEnd(now(), user.deadline);
         this.piece = new TxnPiece(this, 0, "EXECUTE", user.plan.shares[0]!.bytes);
         this.piece.deadline = this.deadline;
@@ -29,7 +34,8 @@ export class FastPath implements TxnOwner {
     }
 
     request(): Op {
-        const {plan, waitMs} = this.user, id = this.lane.id();
+        const {plan, waitMs} = this.user,
+            id = this.lane.id();
         plan.onSend?.(id);
         return {case: plan.request, value: {id, items: plan.message(plan.shares[0]!), waitMs}};
     }
@@ -43,7 +49,8 @@ export class FastPath implements TxnOwner {
     }
 
     takeResult(piece: TxnPiece, result: TransactionResult): boolean {
-        const {plan} = this.user, done = result.outcome === TxnOutcome.COMMITTED && plan.takeData(plan.shares[0]!, result);
+        const {plan} = this.user,
+            done = result.outcome === TxnOutcome.COMMITTED && plan.takeData(plan.shares[0]!, result);
         return done || this.fallBack().takeResult(piece, result);
     }
 

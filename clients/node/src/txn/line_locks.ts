@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// Client-side FIFO locks on lines. Multi-node transactions abort each other when they conflict, so under heavy contention almost none would commit.
-// Transactions of one Grid object that touch the same lines therefore run in arrival order. Conflicts with other clients are still resolved by aborting.
+// Client-side FIFO locks on lines. Multi-node transactions abort each other when they conflict, so under heavy
+// contention almost none would commit. Transactions of one Grid object that touch the same lines therefore run in
+// arrival order. Conflicts with other clients are still resolved by aborting.
 import {callAt, now} from "../base/context.js";
 import {List, type Listed} from "../base/lists.js";
 import type {Share} from "./plan.js";
 
-const LINE_BYTES = 64n;     // granularity, in bytes, at which nodes lock memory for a transaction
-const END_LINES = 32n;     // for a long range, only this many lines at each end are locked
-const HOLD_MAX_MS = 1000; // locks expire after this time, so that a dead node cannot block transactions that do not need it
+const LINE_BYTES = 64n; // granularity, in bytes, at which nodes lock memory for a transaction
+const END_LINES = 32n; // for a long range, only this many lines at each end are locked
+// locks expire after this time, so that a dead node cannot block transactions that do not need it
+const HOLD_MAX_MS = 1000;
 
 /** A transaction's request to lock one line. */
 interface LineClaim extends Listed<LineClaim> {
@@ -26,22 +28,22 @@ export class LockRequest {
     timer: NodeJS.Timeout | undefined;
 
     /** `onGranted` is called when all lines are locked. */
-    constructor(shares: readonly Share[], readonly onGranted: () => unknown) {
+    constructor(
+        shares: readonly Share[],
+        readonly onGranted: () => unknown,
+    ) {
         for (const {compares, reads, writes, adds, touched} of shares) {
-            for (const part of [...writes, ...adds, ...touched])
-                this.addClaims(part, false);
-            for (const part of [...compares, ...reads])
-                this.addClaims(part, true);
+            for (const part of [...writes, ...adds, ...touched]) this.addClaims(part, false);
+            for (const part of [...compares, ...reads]) this.addClaims(part, true);
         }
     }
 
     private addClaims({address, length}: {address: bigint; length: number}, isShared: boolean): void {
-        const first = address / LINE_BYTES, last = (address + BigInt(length) - 1n) / LINE_BYTES;
+        const first = address / LINE_BYTES,
+            last = (address + BigInt(length) - 1n) / LINE_BYTES;
         for (let line = first; line <= last; line++) {
-            if (line === first + END_LINES && last - line > END_LINES)
-                line = last - END_LINES + 1n;
-            if (!this.claims.has(line))
-                this.claims.set(line, {request: this, isShared, isGranted: false});
+            if (line === first + END_LINES && last - line > END_LINES) line = last - END_LINES + 1n;
+            if (!this.claims.has(line)) this.claims.set(line, {request: this, isShared, isGranted: false});
         }
     }
 }
@@ -53,7 +55,11 @@ class LineLock {
 
     /** Grants the lock to as many waiters as possible, and yields their requests. */
     *grant(): Generator<LockRequest> {
-        for (let claim; (claim = this.waiters.first) && (!this.holders.first || (this.holders.first.isShared && claim.isShared));) {
+        for (
+            let claim;
+            (claim = this.waiters.first) && (!this.holders.first || (this.holders.first.isShared && claim.isShared));
+
+        ) {
             this.waiters.remove(claim);
             this.holders.add(claim);
             claim.isGranted = true;
@@ -64,14 +70,15 @@ class LineLock {
 
 export class LineLocks {
     private readonly lines = new Map<bigint, LineLock>();
-    /** Granted requests whose callbacks have not run yet. A callback may release its locks at once and so unblock the next one. This queue keeps thousands of
-     *  them from recursing. */
+    /** Granted requests whose callbacks have not run yet. A callback may release its locks at once and so unblock the
+     *  next one. This queue keeps thousands of them from recursing. */
     private readonly ready: LockRequest[] = [];
     private isRunningReady = false;
 
     /** Queues the request on all its lines. Its callback may run before this returns. */
     acquire(request: LockRequest): void {
-        request.pendingLines = request.claims.size + 1; // the extra count keeps it from being granted before it is queued everywhere
+        // the extra count keeps it from being granted before it is queued everywhere
+        request.pendingLines = request.claims.size + 1;
         for (const [number, claim] of request.claims) {
             const line = this.lines.get(number) ?? new LineLock();
             this.lines.set(number, line);
@@ -83,22 +90,19 @@ export class LineLocks {
     }
 
     private grantWaiters(line: LineLock): void {
-        for (const request of line.grant())
-            this.countGrant(request);
+        for (const request of line.grant()) this.countGrant(request);
     }
 
     private countGrant(request: LockRequest): void {
-        if (--request.pendingLines === 0)
-            this.ready.push(request);
+        if (--request.pendingLines === 0) this.ready.push(request);
     }
 
     private runReady(): void {
-        if (this.isRunningReady)
-            return;
+        if (this.isRunningReady) return;
         this.isRunningReady = true;
-        for (const request of this.ready) { // callbacks may append to the array
-            if (request.isReleased)
-                continue;
+        for (const request of this.ready) {
+            // callbacks may append to the array
+            if (request.isReleased) continue;
             request.timer = callAt(now() + HOLD_MAX_MS, () => this.release(request)).unref();
             request.onGranted();
         }
@@ -108,16 +112,14 @@ export class LineLocks {
 
     /** Releases the request's locks, or cancels it if it is still waiting. */
     release(request: LockRequest): void {
-        if (request.isReleased)
-            return;
+        if (request.isReleased) return;
         request.isReleased = true;
         clearTimeout(request.timer);
         for (const [number, claim] of request.claims) {
             const line = this.lines.get(number)!;
             (claim.isGranted ? line.holders : line.waiters).remove(claim);
             this.grantWaiters(line);
-            if (!line.holders.first)
-                this.lines.delete(number);
+            if (!line.holders.first) this.lines.delete(number);
         }
         this.runReady();
     }

@@ -1,8 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// Hand-written codec for dictionary batches. The generated code would cost several times as much as the rest of the call.
+// Hand-written codec for dictionary batches. The generated code would cost several times as much as the rest of the
+// call.
 import {create, fromBinary} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
-import {type DictGetManyResult, DictGetManyResultSchema, type DictItem, DictItemSchema, type Part, type Value} from "../gen/mcomp_pb.js";
+import {
+    type DictGetManyResult,
+    DictGetManyResultSchema,
+    type DictItem,
+    DictItemSchema,
+    type Part,
+    type Value,
+} from "../gen/mcomp_pb.js";
 import {packer, packHeader, packPart, Unpacker, unsupported} from "./packer.js";
 
 /** The field numbers of the batch operations, in both Request and Response. */
@@ -10,10 +18,19 @@ export const BATCH_FIELDS = {dictGetMany: 69, dictPutMany: 70, dictRemoveMany: 7
 export type BatchKind = keyof typeof BATCH_FIELDS;
 
 const BYTES = 2; // protobuf wire type
-const ITEM_TAG = 2 << 3 | BYTES, KEY_TAG = 1 << 3 | BYTES, VALUE_TAG = 2 << 3 | BYTES; // the repeated field of each batch request, and the fields of DictItem
-const VALUE_TAGS = {data: 1 << 3 | BYTES, text: 2 << 3 | BYTES, integer: 3 << 3, real: 4 << 3 | 1, json: 5 << 3 | BYTES} as const;
+// the repeated field of each batch request, and the fields of DictItem
+const ITEM_TAG = (2 << 3) | BYTES,
+    KEY_TAG = (1 << 3) | BYTES,
+    VALUE_TAG = (2 << 3) | BYTES;
+const VALUE_TAGS = {
+    data: (1 << 3) | BYTES,
+    text: (2 << 3) | BYTES,
+    integer: 3 << 3,
+    real: (4 << 3) | 1,
+    json: (5 << 3) | BYTES,
+} as const;
 const PENDING_MAX = 1 << 20; // characters, far below the longest string that V8 allows
-const GROWTH_MAX = 1 << 26;  // bytes by which the buffer grows at once
+const GROWTH_MAX = 1 << 26; // bytes by which the buffer grows at once
 
 /** Bytes, or a string that has only ASCII characters. */
 export type Content = Uint8Array | string;
@@ -24,22 +41,23 @@ export type ItemValue = Value["value"] | {readonly case: "text"; readonly value:
 /** Returns a field's tag and length, with one character for each byte. */
 function encodeHeader(tag: number, length: number): string {
     let header = String.fromCharCode(tag);
-    for (; length >= 128; length >>>= 7)
-        header += String.fromCharCode(length & 127 | 128);
+    for (; length >= 128; length >>>= 7) header += String.fromCharCode((length & 127) | 128);
     return header + String.fromCharCode(length);
 }
 
-const shortHeaders = new Array<string | undefined>(VALUE_TAGS.json + 1 << 8); // by tag and length
+const shortHeaders = new Array<string | undefined>((VALUE_TAGS.json + 1) << 8); // by tag and length
 
 /** Like encodeHeader(), but caches the headers of short fields. */
 function headerOf(tag: number, length: number): string {
-    return length < 256 ? shortHeaders[tag << 8 | length] ??= encodeHeader(tag, length) : encodeHeader(tag, length);
+    return length < 256 ? (shortHeaders[(tag << 8) | length] ??= encodeHeader(tag, length)) : encodeHeader(tag, length);
 }
 
-/** The encoded items of a batch, which are either all keys or all DictItems. Callers may change their data after adding it. */
+/** The encoded items of a batch, which are either all keys or all DictItems. Callers may change their data after adding
+ *  it. */
 export class BatchItems {
     private buffer = Buffer.alloc(0);
-    /** The last bytes, which are not in the buffer yet, as a Latin-1 string. Joining strings is much faster than copying each one. */
+    /** The last bytes, which are not in the buffer yet, as a Latin-1 string. Joining strings is much faster than
+     *  copying each one. */
     private pending = "";
     private length = 0; // including the pending bytes
     private readonly starts = [0]; // offset of each item, and of the end
@@ -52,14 +70,14 @@ export class BatchItems {
 
     /** A buffer that starts with all items. */
     private get data(): Buffer {
-        if (this.pending.length > 0)
-            this.flush(0);
+        if (this.pending.length > 0) this.flush(0);
         return this.buffer;
     }
 
     /** Moves the pending bytes to the buffer, and makes space for `extraBytes` after them. */
     private flush(extraBytes: number): void {
-        const {buffer, pending, length} = this, at = length - pending.length;
+        const {buffer, pending, length} = this,
+            at = length - pending.length;
         if (length + extraBytes > buffer.length) {
             this.buffer = Buffer.allocUnsafe(length + extraBytes + Math.min(3 * buffer.length, GROWTH_MAX));
             buffer.copy(this.buffer, 0, 0, at);
@@ -87,8 +105,7 @@ export class BatchItems {
 
     private endItem(): void {
         this.starts.push(this.length);
-        if (this.pending.length > PENDING_MAX)
-            this.flush(0);
+        if (this.pending.length > PENDING_MAX) this.flush(0);
     }
 
     addKey(key: Content): void {
@@ -98,10 +115,15 @@ export class BatchItems {
     }
 
     addItem(key: Content, value: ItemValue): void {
-        const isNumber = value.case === "integer" || value.case === "real", content = isNumber ? encodeNumber(value.value) : value.value as Content;
-        const tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS], typeHeader = isNumber ? String.fromCharCode(tag) : headerOf(tag, content.length);
-        const keyHeader = headerOf(KEY_TAG, key.length), valueHeader = headerOf(VALUE_TAG, typeHeader.length + content.length) + typeHeader;
-        this.append(headerOf(ITEM_TAG, keyHeader.length + key.length + valueHeader.length + content.length) + keyHeader);
+        const isNumber = value.case === "integer" || value.case === "real",
+            content = isNumber ? encodeNumber(value.value) : (value.value as Content);
+        const tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS],
+            typeHeader = isNumber ? String.fromCharCode(tag) : headerOf(tag, content.length);
+        const keyHeader = headerOf(KEY_TAG, key.length),
+            valueHeader = headerOf(VALUE_TAG, typeHeader.length + content.length) + typeHeader;
+        this.append(
+            headerOf(ITEM_TAG, keyHeader.length + key.length + valueHeader.length + content.length) + keyHeader,
+        );
         this.appendKey(key);
         this.append(valueHeader);
         this.append(content);
@@ -130,13 +152,13 @@ export class BatchItems {
 
     /** Returns the encoding of these items, in this order. */
     select(indexes: readonly number[]): Uint8Array {
-        const {data, starts} = this, first = indexes[0]!;
+        const {data, starts} = this,
+            first = indexes[0]!;
         if (indexes.every((index, i) => index === first + i))
             return data.subarray(starts[first], starts[first + indexes.length]);
         const selected = Buffer.allocUnsafe(indexes.reduce((sum, index) => sum + this.bytesOf(index), 0));
         let at = 0;
-        for (const index of indexes)
-            at += data.copy(selected, at, starts[index], starts[index + 1]);
+        for (const index of indexes) at += data.copy(selected, at, starts[index], starts[index + 1]);
         return selected;
     }
 }
@@ -144,17 +166,24 @@ export class BatchItems {
 /** Encodes a bigint as sint64, and a number as double. */
 function encodeNumber(value: bigint | number): Uint8Array {
     const bytes = Buffer.allocUnsafe(10);
-    if (typeof value === "number")
-        return bytes.subarray(0, bytes.writeDoubleLE(value));
-    let length = 0, rest = value << 1n ^ value >> 63n;
-    for (; rest >= 128n; rest >>= 7n)
-        bytes[length++] = Number(rest & 127n) | 128;
+    if (typeof value === "number") return bytes.subarray(0, bytes.writeDoubleLE(value));
+    let length = 0,
+        rest = (value << 1n) ^ (value >> 63n);
+    for (; rest >= 128n; rest >>= 7n) bytes[length++] = Number(rest & 127n) | 128;
     bytes[length++] = Number(rest);
     return bytes.subarray(0, length);
 }
 
-/** Encodes a batch request up to its items, which must follow with `itemBytes` bytes. The result is valid until the next frame is encoded. */
-export function encodeBatchHead(id: number, timeoutMs: number, kind: BatchKind, part: Part, expireMs: bigint, itemBytes: number): Uint8Array {
+/** Encodes a batch request up to its items, which must follow with `itemBytes` bytes. The result is valid until the
+ *  next frame is encoded. */
+export function encodeBatchHead(
+    id: number,
+    timeoutMs: number,
+    kind: BatchKind,
+    part: Part,
+    expireMs: bigint,
+    itemBytes: number,
+): Uint8Array {
     packer.begin();
     const {end} = packer;
     packer.word(3, expireMs);
@@ -185,21 +214,19 @@ export interface ValueDecoder {
     message(value: Value | undefined): unknown;
 }
 
-/** Decodes the value of the entry in the reader's current field. Returns undefined if the key is missing. Errors: UnsupportedEncoding. */
+/** Decodes the value of the entry in the reader's current field. Returns undefined if the key is missing. Errors:
+ *  UnsupportedEncoding. */
 function decodeEntryValue(reader: Unpacker, data: Buffer, decoder: ValueDecoder): unknown {
     const entry = reader.message();
-    if (!entry.next())
-        return undefined;
+    if (!entry.next()) return undefined;
     const value = entry.is(2) ? entry.message() : undefined;
-    if (!value?.next())
-        throw unsupported;
+    if (!value?.next()) throw unsupported;
     if (value.is(3)) {
         const zigzag = value.number();
         return zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
     }
     const type = value.is(1) ? "data" : value.is(2) ? "text" : value.is(5) ? "json" : undefined;
-    if (!type)
-        throw unsupported;
+    if (!type) throw unsupported;
     return decoder.content(type, data, value.fieldStart, value.fieldEnd);
 }
 
@@ -211,18 +238,20 @@ function decodeOrEmpty(encoded: Buffer): DictGetManyResult {
     }
 }
 
-/** Returns the value of each entry, or undefined for a missing key. Returns an empty array if the message is malformed. */
+/** Returns the value of each entry, or undefined for a missing key. Returns an empty array if the message is
+ *  malformed. */
 export function decodeValues(result: EncodedEntries, decoder: ValueDecoder): unknown[] {
-    const {encoded} = result, values: unknown[] = [];
+    const {encoded} = result,
+        values: unknown[] = [];
     if (!encoded)
-        return result.entries.map(({version, value}) => version === 0n ? undefined : decoder.message(value));
+        return result.entries.map(({version, value}) => (version === 0n ? undefined : decoder.message(value)));
     try {
-        for (const reader = new Unpacker(encoded, 0, encoded.length); reader.next();) {
-            if (reader.is(1))
-                values.push(decodeEntryValue(reader, encoded, decoder));
+        for (const reader = new Unpacker(encoded, 0, encoded.length); reader.next(); ) {
+            if (reader.is(1)) values.push(decodeEntryValue(reader, encoded, decoder));
         }
         return values;
-    } catch { // reals, integers beyond 2^52 and unusual field orders need the generated code
+    } catch {
+        // reals, integers beyond 2^52 and unusual field orders need the generated code
         return decodeValues(decodeOrEmpty(encoded), decoder);
     }
 }

@@ -3,11 +3,16 @@
 import type {Part, TransactionId} from "../gen/mcomp_pb.js";
 
 const BUFFER_BYTES = 65536;
-const RESERVED_BYTES = 256; // space reserved for what precedes the payload in a frame: tags, lengths and the transaction id
-const VARINT = 0, FIXED = 1, BYTES = 2; // protobuf wire types
+// space reserved for what precedes the payload in a frame: tags, lengths and the transaction id
+const RESERVED_BYTES = 256;
+const VARINT = 0,
+    FIXED = 1,
+    BYTES = 2; // protobuf wire types
 
 // Views of one 64-bit scratch word. Converting through them is faster than bigint arithmetic.
-const word = BigUint64Array.of(1n), halves = new Uint32Array(word.buffer), wordView = new DataView(word.buffer);
+const word = BigUint64Array.of(1n),
+    halves = new Uint32Array(word.buffer),
+    wordView = new DataView(word.buffer);
 const LOW = halves.indexOf(1); // index of the low half, which depends on the CPU's byte order
 
 /** Writes a message back to front, so that each length is known before its prefix is written. */
@@ -36,18 +41,18 @@ export class Packer {
             buffer[--this.at] = value;
             return;
         }
-        if (value > 0xffffffff)
-            this.longVarint(value >>> 0, Math.floor(value / 2 ** 32));
-        else
-            this.longVarint(value, 0);
+        if (value > 0xffffffff) this.longVarint(value >>> 0, Math.floor(value / 2 ** 32));
+        else this.longVarint(value, 0);
     }
 
     /** Writes a varint of 128 or more, given as two 32-bit halves. */
     private longVarint(low: number, high: number): void {
-        const {buffer} = this, last = this.at - 1, bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
-        for (let at = this.at -= Math.ceil(bits / 7); at < last; at++) {
-            buffer[at] = low & 127 | 128;
-            low = low >>> 7 | high << 25;
+        const {buffer} = this,
+            last = this.at - 1,
+            bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
+        for (let at = (this.at -= Math.ceil(bits / 7)); at < last; at++) {
+            buffer[at] = (low & 127) | 128;
+            low = (low >>> 7) | (high << 25);
             high >>>= 7;
         }
         buffer[last] = low;
@@ -55,42 +60,42 @@ export class Packer {
 
     /** Writes a varint field with a value below 2^53. Omits the field if the value is 0. */
     number(field: number, value: number): void {
-        if (value === 0)
-            return;
+        if (value === 0) return;
         this.varint(value);
-        this.varint(field << 3 | VARINT);
+        this.varint((field << 3) | VARINT);
     }
 
     /** Writes a uint64 varint field. Omits the field if the value is 0. */
     word(field: number, value: bigint): void {
         word[0] = value;
-        const low = halves[LOW]!, high = halves[1 - LOW]!;
+        const low = halves[LOW]!,
+            high = halves[1 - LOW]!;
         if (high === 0) {
             this.number(field, low);
             return;
         }
         this.longVarint(low, high);
-        this.varint(field << 3 | VARINT);
+        this.varint((field << 3) | VARINT);
     }
 
     fixed(field: number, value: bigint): void {
-        if (value === 0n)
-            return;
-        this.view.setBigUint64(this.at -= 8, value, true);
-        this.varint(field << 3 | FIXED);
+        if (value === 0n) return;
+        this.view.setBigUint64((this.at -= 8), value, true);
+        this.varint((field << 3) | FIXED);
     }
 
     bytes(field: number, data: Uint8Array): void {
         this.at -= data.length;
         this.buffer.set(data, this.at);
         this.varint(data.length);
-        this.varint(field << 3 | BYTES);
+        this.varint((field << 3) | BYTES);
     }
 
-    /** Wraps everything written since `end` as a length-delimited field. Its length includes `trailingBytes`, which are sent separately after the frame. */
+    /** Wraps everything written since `end` as a length-delimited field. Its length includes `trailingBytes`, which are
+     *  sent separately after the frame. */
     message(field: number, end: number, trailingBytes = 0): void {
         this.varint(end - this.at + trailingBytes);
-        this.varint(field << 3 | BYTES);
+        this.varint((field << 3) | BYTES);
     }
 
     /** Returns a copy of everything written since `end`. */
@@ -113,7 +118,8 @@ export class Packer {
 /** The packer that all requests share. Each frame must be copied before the next one is started. */
 export const packer = new Packer();
 
-/** Prepends the request's header fields and length to its operation, and returns the frame. It is valid until the next begin(). */
+/** Prepends the request's header fields and length to its operation, and returns the frame. It is valid until the next
+ *  begin(). */
 export function packHeader(id: number, timeoutMs: number, regionEpoch = 0n, trailingBytes = 0): Uint8Array {
     packer.fixed(3, regionEpoch);
     packer.number(2, timeoutMs);
@@ -153,8 +159,7 @@ export function packTxnId(id: TxnId): void {
 
 /** Reads a little-endian 64-bit integer at offset `at`. */
 export function readUint64(data: Uint8Array, at: number): bigint {
-    for (let i = 0; i < 8; i++)
-        wordView.setUint8(i, data[at + i]!);
+    for (let i = 0; i < 8; i++) wordView.setUint8(i, data[at + i]!);
     return wordView.getBigUint64(0, true);
 }
 
@@ -164,11 +169,16 @@ export const unsupported = new UnsupportedEncoding(); // preallocated, because i
 
 /** Reads the fields of a message in order. Errors: UnsupportedEncoding. */
 export class Unpacker {
-    private field = 0;  // number of the current field
-    private value = 0;  // value of the current field if it is a varint; otherwise its length, with `at` pointing past its end
+    private field = 0; // number of the current field
+    // value of the current field if it is a varint; otherwise its length, with `at` pointing past its end
+    private value = 0;
     private isBytes = false;
 
-    constructor(private readonly data: Uint8Array, private at: number, private readonly end: number) {}
+    constructor(
+        private readonly data: Uint8Array,
+        private at: number,
+        private readonly end: number,
+    ) {}
 
     private varint(): number {
         const first = this.data[this.at]!;
@@ -180,23 +190,20 @@ export class Unpacker {
         for (let scale = 1; this.at < this.end && scale < 2 ** 53; scale *= 128) {
             const byte = this.data[this.at++]!;
             value += (byte & 127) * scale;
-            if (byte < 128 && value <= Number.MAX_SAFE_INTEGER)
-                return value;
+            if (byte < 128 && value <= Number.MAX_SAFE_INTEGER) return value;
         }
         throw unsupported;
     }
 
     /** Advances to the next field. Returns false at the end of the message. */
     next(): boolean {
-        if (this.at === this.end)
-            return false;
-        const tag = this.varint(), type = tag & 7;
+        if (this.at === this.end) return false;
+        const tag = this.varint(),
+            type = tag & 7;
         this.field = tag >>> 3;
-        if (type !== VARINT && type !== BYTES)
-            throw unsupported;
+        if (type !== VARINT && type !== BYTES) throw unsupported;
         this.value = this.varint();
-        if (type === BYTES && (this.at += this.value) > this.end)
-            throw unsupported;
+        if (type === BYTES && (this.at += this.value) > this.end) throw unsupported;
         this.isBytes = type === BYTES;
         return true;
     }
@@ -207,22 +214,19 @@ export class Unpacker {
     }
 
     number(): number {
-        if (this.isBytes)
-            throw unsupported;
+        if (this.isBytes) throw unsupported;
         return this.value;
     }
 
     /** Returns a view into the receive buffer. It is valid only until control returns to the event loop. */
     bytes(): Uint8Array {
-        if (!this.isBytes)
-            throw unsupported;
+        if (!this.isBytes) throw unsupported;
         return this.data.subarray(this.at - this.value, this.at);
     }
 
     /** The offset at which the bytes of the current field start. */
     get fieldStart(): number {
-        if (!this.isBytes)
-            throw unsupported;
+        if (!this.isBytes) throw unsupported;
         return this.at - this.value;
     }
 
@@ -232,8 +236,7 @@ export class Unpacker {
     }
 
     message(): Unpacker {
-        if (!this.isBytes)
-            throw unsupported;
+        if (!this.isBytes) throw unsupported;
         return new Unpacker(this.data, this.at - this.value, this.at);
     }
 }

@@ -1,22 +1,46 @@
 // SPDX-License-Identifier: Apache-2.0
-// Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated code.
+// Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated
+// code.
 import {fromBinary} from "@bufbuild/protobuf";
-import {type DictBatchResult, type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult, StepResultSchema,
-    TransactionResult_Outcome as TxnOutcome, TransactionResult_Reason as Reason, type Value} from "../gen/mcomp_pb.js";
+import {
+    type DictBatchResult,
+    type DictEntry,
+    type DictGet,
+    type DictPut,
+    type Part,
+    type Response,
+    Status,
+    type StepResult,
+    StepResultSchema,
+    TransactionResult_Outcome as TxnOutcome,
+    TransactionResult_Reason as Reason,
+    type Value,
+} from "../gen/mcomp_pb.js";
 import {BATCH_FIELDS, deferEntries} from "./batches.js";
-import {packer, packHeader, packPart, packTxnId, type TxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
+import {
+    packer,
+    packHeader,
+    packPart,
+    packTxnId,
+    type TxnId,
+    Unpacker,
+    unsupported,
+    UnsupportedEncoding,
+} from "./packer.js";
 
-const DICT_GET = 64, EXECUTE_STEPS = 62, TRANSACTION = 26; // field numbers in Request and Response
-const ANSWER = 5, STEPS = 7; // field numbers in TransactionResult
+const DICT_GET = 64,
+    EXECUTE_STEPS = 62,
+    TRANSACTION = 26; // field numbers in Request and Response
+const ANSWER = 5,
+    STEPS = 7; // field numbers in TransactionResult
 const EMPTY = new Uint8Array();
 
-/** Encodes a DictGet request. The frame is valid until the next one is encoded. Returns undefined if the generated code must encode it. */
+/** Encodes a DictGet request. The frame is valid until the next one is encoded. Returns undefined if the generated code
+ *  must encode it. */
 export function encodeGet(id: number, timeoutMs: number, {part, key}: Partial<DictGet>): Uint8Array | undefined {
-    if (!part || !key || key.length === 0 || part.address + part.length > Number.MAX_SAFE_INTEGER)
-        return undefined;
+    if (!part || !key || key.length === 0 || part.address + part.length > Number.MAX_SAFE_INTEGER) return undefined;
     packer.begin();
-    if (!packer.hasSpace(key.length))
-        return undefined;
+    if (!packer.hasSpace(key.length)) return undefined;
     const {end} = packer;
     packer.bytes(2, key);
     packPart(part);
@@ -27,19 +51,29 @@ export function encodeGet(id: number, timeoutMs: number, {part, key}: Partial<Di
 const BYTES_FIELDS = {data: 1, text: 2, json: 5} as const; // field numbers in Value
 
 /** Like encodeGet(), for a put that runs as transaction `txnId`. */
-export function encodePut(id: number, timeoutMs: number, txnId: TxnId, part: Part,
-    {key, value, expireMs, only, wantBefore}: DictPut): Uint8Array | undefined {
-    const kind = value?.value.case, max = BigInt(Number.MAX_SAFE_INTEGER);
-    if ((kind !== "data" && kind !== "text" && kind !== "json") || only.case === "ifVersion" || wantBefore || key.length === 0
-        || part.address + part.length > max || expireMs > max)
+export function encodePut(
+    id: number,
+    timeoutMs: number,
+    txnId: TxnId,
+    part: Part,
+    {key, value, expireMs, only, wantBefore}: DictPut,
+): Uint8Array | undefined {
+    const kind = value?.value.case,
+        max = BigInt(Number.MAX_SAFE_INTEGER);
+    if (
+        (kind !== "data" && kind !== "text" && kind !== "json") ||
+        only.case === "ifVersion" ||
+        wantBefore ||
+        key.length === 0 ||
+        part.address + part.length > max ||
+        expireMs > max
+    )
         return undefined;
     const content = value!.value.value as Uint8Array;
     packer.begin();
-    if (!packer.hasSpace(key.length + content.length))
-        return undefined;
+    if (!packer.hasSpace(key.length + content.length)) return undefined;
     const {end} = packer; // all enclosing messages end here
-    if (only.case)
-        packer.number(only.case === "ifAbsent" ? 4 : 5, Number(only.value));
+    if (only.case) packer.number(only.case === "ifAbsent" ? 4 : 5, Number(only.value));
     packer.number(3, Number(expireMs));
     const valueEnd = packer.end;
     packer.bytes(BYTES_FIELDS[kind], content);
@@ -59,9 +93,14 @@ export function encodePut(id: number, timeoutMs: number, txnId: TxnId, part: Par
 function decodeValue(reader: Unpacker): Value {
     const decoded: Value = {$typeName: "mcomp.v1.Value", value: {case: undefined}};
     while (reader.next()) {
-        const kind = reader.is(BYTES_FIELDS.data) ? "data" : reader.is(BYTES_FIELDS.text) ? "text" : reader.is(BYTES_FIELDS.json) ? "json" : undefined;
-        if (!kind)
-            throw unsupported;
+        const kind = reader.is(BYTES_FIELDS.data)
+            ? "data"
+            : reader.is(BYTES_FIELDS.text)
+              ? "text"
+              : reader.is(BYTES_FIELDS.json)
+                ? "json"
+                : undefined;
+        if (!kind) throw unsupported;
         decoded.value = {case: kind, value: Buffer.from(reader.bytes())};
     }
     return decoded;
@@ -70,27 +109,27 @@ function decodeValue(reader: Unpacker): Value {
 function decodeEntry(reader: Unpacker): DictEntry {
     const decoded: DictEntry = {$typeName: "mcomp.v1.DictEntry", key: new Uint8Array(), version: 0n, leftMs: 0n};
     while (reader.next()) {
-        if (reader.is(2))
-            decoded.value = decodeValue(reader.message());
-        else if (reader.is(3))
-            decoded.version = BigInt(reader.number());
-        else if (reader.is(4))
-            decoded.leftMs = BigInt(reader.number());
-        else
-            throw unsupported;
+        if (reader.is(2)) decoded.value = decodeValue(reader.message());
+        else if (reader.is(3)) decoded.version = BigInt(reader.number());
+        else if (reader.is(4)) decoded.leftMs = BigInt(reader.number());
+        else throw unsupported;
     }
     return decoded;
 }
 
 function decodeStepResult(reader: Unpacker): StepResult {
-    const decoded: StepResult = {$typeName: "mcomp.v1.StepResult", found: false, version: 0n, number: 0n, jobs: [], nextPeriodMs: 0n};
+    const decoded: StepResult = {
+        $typeName: "mcomp.v1.StepResult",
+        found: false,
+        version: 0n,
+        number: 0n,
+        jobs: [],
+        nextPeriodMs: 0n,
+    };
     while (reader.next()) {
-        if (reader.is(1))
-            decoded.found = reader.number() > 0;
-        else if (reader.is(2))
-            decoded.version = BigInt(reader.number());
-        else
-            throw unsupported;
+        if (reader.is(1)) decoded.found = reader.number() > 0;
+        else if (reader.is(2)) decoded.version = BigInt(reader.number());
+        else throw unsupported;
     }
     return decoded;
 }
@@ -98,15 +137,15 @@ function decodeStepResult(reader: Unpacker): StepResult {
 /** Parses `count` length-prefixed step results from a Resolve response. Returns undefined if any is missing. */
 export function parseStepResults(answer: Uint8Array, count: number): StepResult[] | undefined {
     const results: StepResult[] = [];
-    for (let at = 0; results.length < count;) {
-        let length = 0, byte = 128;
+    for (let at = 0; results.length < count; ) {
+        let length = 0,
+            byte = 128;
         for (let shift = 0; byte >= 128 && shift < 28 && at < answer.length; shift += 7) {
             byte = answer[at++]!;
             length |= (byte & 127) << shift;
         }
-        if (byte >= 128 || length > answer.length - at)
-            return undefined;
-        results.push(fromBinary(StepResultSchema, answer.subarray(at, at += length)));
+        if (byte >= 128 || length > answer.length - at) return undefined;
+        results.push(fromBinary(StepResultSchema, answer.subarray(at, (at += length))));
     }
     return results;
 }
@@ -114,59 +153,62 @@ export function parseStepResults(answer: Uint8Array, count: number): StepResult[
 function decodeBatchResult(reader: Unpacker): DictBatchResult {
     const decoded: DictBatchResult = {$typeName: "mcomp.v1.DictBatchResult", done: 0, found: 0, needsStep: false};
     while (reader.next()) {
-        if (reader.is(1))
-            decoded.done = reader.number();
-        else if (reader.is(2))
-            decoded.found = reader.number();
-        else
-            throw unsupported;
+        if (reader.is(1)) decoded.done = reader.number();
+        else if (reader.is(2)) decoded.found = reader.number();
+        else throw unsupported;
     }
     return decoded;
 }
 
 function decodeResult(reader: Unpacker): Response["result"] {
     if (reader.is(DICT_GET)) {
-        const inner = reader.message(), entry = inner.next() ? decodeEntry(inner.message()) : undefined;
-        if (inner.next() || (entry && !inner.is(1)))
-            throw unsupported;
+        const inner = reader.message(),
+            entry = inner.next() ? decodeEntry(inner.message()) : undefined;
+        if (inner.next() || (entry && !inner.is(1))) throw unsupported;
         return {case: "dictGet", value: {$typeName: "mcomp.v1.DictGetResult", ...(entry && {entry})}};
     }
-    if (reader.is(BATCH_FIELDS.dictGetMany))
-        return {case: "dictGetMany", value: deferEntries(reader.bytes())};
-    if (reader.is(BATCH_FIELDS.dictPutMany))
-        return {case: "dictPutMany", value: decodeBatchResult(reader.message())};
-    if (!reader.is(TRANSACTION))
-        throw unsupported;
-    const inner = reader.message(), steps: StepResult[] = [];
+    if (reader.is(BATCH_FIELDS.dictGetMany)) return {case: "dictGetMany", value: deferEntries(reader.bytes())};
+    if (reader.is(BATCH_FIELDS.dictPutMany)) return {case: "dictPutMany", value: decodeBatchResult(reader.message())};
+    if (!reader.is(TRANSACTION)) throw unsupported;
+    const inner = reader.message(),
+        steps: StepResult[] = [];
     let answer = EMPTY;
-    if (!inner.next() || !inner.is(1) || inner.number() !== TxnOutcome.COMMITTED as number)
-        throw unsupported;
+    if (!inner.next() || !inner.is(1) || inner.number() !== (TxnOutcome.COMMITTED as number)) throw unsupported;
     while (inner.next()) {
-        if (inner.is(ANSWER))
-            answer = inner.bytes();
-        else if (inner.is(STEPS))
-            steps.push(decodeStepResult(inner.message()));
-        else
-            throw unsupported;
+        if (inner.is(ANSWER)) answer = inner.bytes();
+        else if (inner.is(STEPS)) steps.push(decodeStepResult(inner.message()));
+        else throw unsupported;
     }
-    return {case: "transaction", value: {$typeName: "mcomp.v1.TransactionResult", outcome: TxnOutcome.COMMITTED, reason: Reason.UNSPECIFIED, failedCompares: [],
-        found: [], answer, more: [], steps, refusal: 0, refusedStep: 0}};
+    return {
+        case: "transaction",
+        value: {
+            $typeName: "mcomp.v1.TransactionResult",
+            outcome: TxnOutcome.COMMITTED,
+            reason: Reason.UNSPECIFIED,
+            failedCompares: [],
+            found: [],
+            answer,
+            more: [],
+            steps,
+            refusal: 0,
+            refusedStep: 0,
+        },
+    };
 }
 
-/** Decodes a successful response to a get or put of one or many keys. Returns undefined if the generated code must decode it. */
+/** Decodes a successful response to a get or put of one or many keys. Returns undefined if the generated code must
+ *  decode it. */
 export function decodeDictResponse(body: Uint8Array): Response | undefined {
     try {
         const reader = new Unpacker(body, 0, body.length);
-        if (!reader.next() || !reader.is(1))
-            return undefined;
+        if (!reader.next() || !reader.is(1)) return undefined;
         const id = BigInt(reader.number());
-        if (!reader.next() || !reader.is(2) || reader.number() !== Status.OK as number || !reader.next())
+        if (!reader.next() || !reader.is(2) || reader.number() !== (Status.OK as number) || !reader.next())
             return undefined;
         const result = decodeResult(reader);
         return reader.next() ? undefined : {$typeName: "mcomp.v1.Response", id, status: Status.OK, message: "", result};
     } catch (error) {
-        if (error instanceof UnsupportedEncoding)
-            return undefined;
+        if (error instanceof UnsupportedEncoding) return undefined;
         throw error;
     }
 }

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Detects chained assignment. In NumPy, ``a[3][5] = 1`` changes ``a``, because ``a[3]`` is a view. On a grid array it would only change a temporary copy.
-The caller's bytecode after ``a[3]`` distinguishes this from ``row = a[3]``, which is legitimate."""
+"""Detects chained assignment. In NumPy, ``a[3][5] = 1`` changes ``a``, because ``a[3]`` is a view. On a grid array it
+would only change a temporary copy. The caller's bytecode after ``a[3]`` distinguishes this from ``row = a[3]``, which
+is legitimate."""
+
 from __future__ import annotations
 
 import dis
@@ -29,7 +31,7 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
     if not _is_subscript(instructions[here]):
         return False
     above = 0  # number of values on the interpreter's stack above the one that was read
-    for one in instructions[here + 1:]:
+    for one in instructions[here + 1 :]:
         name = one.opname
         if name in ("STORE_SUBSCR", "DELETE_SUBSCR"):
             return above == 1
@@ -43,7 +45,11 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
             if one.argval not in VIEW_ATTRIBUTES:
                 return False
             continue
-        if one.opcode in dis.hasjrel or one.opcode in dis.hasjabs or (above == 0 and not name.startswith(("LOAD_", "PUSH_"))):
+        if (
+            one.opcode in dis.hasjrel
+            or one.opcode in dis.hasjabs
+            or (above == 0 and not name.startswith(("LOAD_", "PUSH_")))
+        ):
             return False
         above += dis.stack_effect(one.opcode, one.arg, jump=False)
         if above < 1 and not (above == 0 and _is_subscript(one)):  # a further subscript still gives a view

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """One record of an array that was opened with ``views=True``."""
+
 from __future__ import annotations
 
 from collections.abc import Iterator
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
 class Record(np.void):
     """A numpy record that has been read from the grid. Assigning to a field also writes that field to the grid."""
 
-    _source: tuple[GridArray, tuple[int, ...]] | None = None  # the array and the record's index in it; None in copies that numpy makes
+    # the array and the record's index in it; None in copies that numpy makes
+    _source: tuple[GridArray, tuple[int, ...]] | None = None
 
     @classmethod
     def attach(cls, content: np.ndarray[Any, Any], view: GridArray) -> Iterator[Record]:
@@ -28,7 +30,11 @@ class Record(np.void):
 
     def __getitem__(self, key: Any) -> Any:
         found = np.void.__getitem__(self, key)
-        if self._source is None or not isinstance(found, (np.ndarray, np.void)) or not isinstance(key, (str, int, np.integer)):
+        if (
+            self._source is None
+            or not isinstance(found, (np.ndarray, np.void))
+            or not isinstance(key, (str, int, np.integer))
+        ):
             return found
         view, index = self._source
         return view[(*index, self._field_name(key))]  # a nested array or record, which the caller may assign to

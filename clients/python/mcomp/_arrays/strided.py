@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Strided array layout: maps slices of an array to byte ranges. Does no I/O."""
+
 from __future__ import annotations
 
 import math
@@ -13,7 +14,9 @@ from ..errors import InvalidArgument
 try:
     import numpy as np
 except ImportError as _error:
-    raise ImportError("arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy") from _error
+    raise ImportError(
+        "arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy"
+    ) from _error
 
 GAP_BYTES = 512  # gaps up to this size between short runs are read too, which is cheaper than separate ranges
 RUN_BYTES = 4096  # a contiguous run below this size counts as short
@@ -31,8 +34,10 @@ def as_tuple(key: Any) -> tuple[Any, ...]:
 
 def _check_index(key: Any) -> int:
     if isinstance(key, (bool, np.bool_)) or not hasattr(key, "__index__") or isinstance(key, np.ndarray):
-        raise TypeError(f"an array in the grid takes integers, slices, ..., None and names of fields as indices, not {type(key).__name__}: "
-                        "read a slice, and index what you get")
+        raise TypeError(
+            f"an array in the grid takes integers, slices, ..., None and names of fields as indices, not {type(key).__name__}: "
+            "read a slice, and index what you get"
+        )
     return operator.index(key)
 
 
@@ -52,8 +57,10 @@ class Strided:
             raise TypeError(f"elements of type {self.dtype} cannot be stored in the grid")
         if any(n < 0 for n in self.shape):
             raise InvalidArgument(f"shape {self.shape} has a negative length")
-        self.strides = tuple(math.prod(self.shape[axis + 1:]) * self.dtype.itemsize for axis in range(self.ndim))
-        self.address, _ = check_range(container, address, self.nbytes, f"an array of shape {self.shape} and type {self.dtype}")
+        self.strides = tuple(math.prod(self.shape[axis + 1 :]) * self.dtype.itemsize for axis in range(self.ndim))
+        self.address, _ = check_range(
+            container, address, self.nbytes, f"an array of shape {self.shape} and type {self.dtype}"
+        )
 
     def __repr__(self) -> str:
         return f"<mcomp array at {self.address:#x}, shape {self.shape}, {self.dtype}>"
@@ -81,7 +88,8 @@ class Strided:
     # ---- indexing ----
 
     def select(self, key: Any) -> Strided:
-        """Returns the layout of ``self[key]``. Strings in the key select record fields, nested in order. Raises TypeError, IndexError or ValueError."""
+        """Returns the layout of ``self[key]``. Strings in the key select record fields, nested in order. Raises
+        TypeError, IndexError or ValueError."""
         keys, found = as_tuple(key), Strided()
         address, axis = self.address, 0
         shape: list[int] = []
@@ -113,14 +121,16 @@ class Strided:
         """Narrows the layout in place to one field of each record."""
         fields = self.dtype.fields
         if fields is None:
-            raise TypeError(f"no field of name {name!r}: an array of {self.dtype} takes integers, slices, ... and None as indices")
+            raise TypeError(
+                f"no field of name {name!r}: an array of {self.dtype} takes integers, slices, ... and None as indices"
+            )
         if name not in fields:
             raise ValueError(f"no field of name {name!r}: the elements have {', '.join(fields)}")
         self.dtype, offset = fields[name][:2]
         self.address += offset
         if self.dtype.subdtype:
             self.dtype, shape = self.dtype.subdtype
-            self.strides += tuple(math.prod(shape[axis + 1:]) * self.dtype.itemsize for axis in range(len(shape)))
+            self.strides += tuple(math.prod(shape[axis + 1 :]) * self.dtype.itemsize for axis in range(len(shape)))
             self.shape += shape
 
     def _expand_keys(self, keys: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -129,13 +139,22 @@ class Strided:
         axes = sum(one is not None and one is not ... for one in keys)
         dots = [at for at, one in enumerate(keys) if one is ...]
         if axes > self.ndim or len(dots) > 1:
-            raise IndexError(f"{axes} indices for an array of {self.ndim} dimensions" if axes > self.ndim else "more than one ... in an index")
+            raise IndexError(
+                f"{axes} indices for an array of {self.ndim} dimensions"
+                if axes > self.ndim
+                else "more than one ... in an index"
+            )
         at = dots[0] if dots else len(keys)
-        return keys[:at] + (slice(None),) * (self.ndim - axes) + keys[at + 1:]
+        return keys[:at] + (slice(None),) * (self.ndim - axes) + keys[at + 1 :]
 
     def is_same(self, other: Strided) -> bool:
         """Returns true if both layouts cover the same elements in the same order."""
-        return (self.address, self.shape, self.strides, self.dtype) == (other.address, other.shape, other.strides, other.dtype)
+        return (self.address, self.shape, self.strides, self.dtype) == (
+            other.address,
+            other.shape,
+            other.strides,
+            other.dtype,
+        )
 
     # ---- transfers ----
 
@@ -152,7 +171,8 @@ class Strided:
 
     def writing(self, value: Any) -> Transfers:
         """Yields the transfers that write `value`, broadcast as NumPy would."""
-        given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)  # zero the padding between record fields
+        # zero the padding between record fields
+        given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)
         given[...] = value
         if self.size:
             yield from self._in_address_order()._transfer(np.ascontiguousarray(self._reorder(given)), True)
@@ -164,8 +184,14 @@ class Strided:
     def _in_address_order(self) -> Strided:
         """Returns a layout of the same elements in address order."""
         found, axes = Strided(), self._axes_by_stride()
-        found.dtype, found.shape, found.strides = self.dtype, tuple(self.shape[axis] for axis in axes), tuple(abs(self.strides[axis]) for axis in axes)
-        found.address = self.address + sum((length - 1) * stride for length, stride in zip(self.shape, self.strides) if stride < 0 < length)
+        found.dtype, found.shape, found.strides = (
+            self.dtype,
+            tuple(self.shape[axis] for axis in axes),
+            tuple(abs(self.strides[axis]) for axis in axes),
+        )
+        found.address = self.address + sum(
+            (length - 1) * stride for length, stride in zip(self.shape, self.strides) if stride < 0 < length
+        )
         return found
 
     def _reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
@@ -175,7 +201,8 @@ class Strided:
         return reordered
 
     def _transfer(self, data: np.ndarray[Any, Any], write: bool) -> Transfers:
-        """Yields the transfers between this layout, which must be in address order, and a C-order array. Contiguous elements form one range."""
+        """Yields the transfers between this layout, which must be in address order, and a C-order array. Contiguous
+        elements form one range."""
         strides = self.strides
         run, outer = self.dtype.itemsize, self.ndim
         while outer and (self.shape[outer - 1] == 1 or strides[outer - 1] == run):
@@ -192,19 +219,26 @@ class Strided:
             addresses = np.full(len(index[0]), self.address)
             for one, stride in zip(index, strides):
                 addresses += one * stride
-            batch = view[first * run:(first + len(addresses)) * run]
+            batch = view[first * run : (first + len(addresses)) * run]
             if merge_gaps:
                 yield from _read_with_gaps(addresses, run, batch)
             else:
-                yield [(address_in_grid, batch[at * run:(at + 1) * run]) for at, address_in_grid in enumerate(addresses.tolist())]
+                yield [
+                    (address_in_grid, batch[at * run : (at + 1) * run])
+                    for at, address_in_grid in enumerate(addresses.tolist())
+                ]
 
 
 def _read_with_gaps(addresses: np.ndarray[Any, Any], run: int, to: memoryview) -> Transfers:
     """Reads short runs together with the small gaps between them, then extracts the runs."""
-    begins = np.append(0, np.flatnonzero(np.diff(addresses) > run + GAP_BYTES) + 1)  # indices of the runs that follow a large gap
+    # indices of the runs that follow a large gap
+    begins = np.append(0, np.flatnonzero(np.diff(addresses) > run + GAP_BYTES) + 1)
     starts, ends = addresses[begins], np.append(addresses[begins[1:] - 1], addresses[-1]) + run
     offsets = np.cumsum(ends - starts) - (ends - starts)  # positions in the buffer, which omits large gaps
     block = np.empty(int((ends - starts).sum()), "u1")
-    yield [(start, block.data[at:at + end - start]) for start, end, at in zip(starts.tolist(), ends.tolist(), offsets.tolist())]
+    yield [
+        (start, block.data[at : at + end - start])
+        for start, end, at in zip(starts.tolist(), ends.tolist(), offsets.tolist())
+    ]
     at = addresses - np.repeat(starts - offsets, np.diff(np.append(begins, len(addresses))))
     to[:] = np.ndarray(len(block) - run + 1, f"V{run}", block, strides=(1,))[at].view("u1").data

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The asyncio grid array, and the read-only array in a snapshot file."""
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -20,15 +21,19 @@ if TYPE_CHECKING:
 class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     """A C-order array in the grid, for asyncio. Created by :meth:`mcomp.aio.Grid.array`.
 
-    ``a[key]`` is a view, as in NumPy, and reads nothing. ``await a[key].read()`` returns a NumPy array or a scalar, and ``await a[key].write(value)``
-    writes. Operations that would have to read without ``await``, such as ``a + 1``, raise TypeError.
+    ``a[key]`` is a view, as in NumPy, and reads nothing.
+    ``await a[key].read()`` returns a NumPy array or a scalar, and ``await a[key].write(value)`` writes. Operations that
+    would have to read without ``await``, such as ``a + 1``, raise TypeError.
     """
 
-    def __init__(self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, region: Region | None = None) -> None:
+    def __init__(
+        self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, region: Region | None = None
+    ) -> None:
         self.grid = grid
         self.region = region  # the containing region, or None if the array was opened by address
         self.lay_out(grid.config, address, shape, dtype)
-        self.takes_end = region is None and takes_end(grid, self)  # true if the array overlaps the space of the region directory; views inherit this
+        # true if the array overlaps the space of the region directory; views inherit this
+        self.takes_end = region is None and takes_end(grid, self)
 
     async def _do(self, moves: Transfers, write: bool) -> None:
         config = self.grid.config
@@ -67,14 +72,15 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     __hash__ = object.__hash__
 
     if not TYPE_CHECKING:
+
         def __getattr__(self, name: str) -> Any:
             hint = f": read it first, as in (await a.read()).{name}" if hasattr(np.ndarray, name) else ""
             raise AttributeError(f"an array in the grid has no {name}{hint}")
 
 
 class SnapshotArray(GridArray):
-    """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array`. Slices are views, like those of a :class:`GridArray` with
-    ``views=True``."""
+    """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array`. Slices are views, like those of
+    a :class:`GridArray` with ``views=True``."""
 
     def __init__(self, snapshot: Snapshot, address: int, shape: int | Sequence[int], dtype: Any) -> None:  # pylint: disable=super-init-not-called
         self.snapshot = snapshot

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Python types for what nodes report about their memory and their requests: write maps, latency statistics and diagnoses."""
+"""Python types for what nodes report about their memory and their requests: write maps, latency statistics and
+diagnoses."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -29,7 +31,10 @@ class WriteMap(NamedTuple):
 
 def parse_write_map(message: Any) -> WriteMap:
     """Converts a MapResult message."""
-    return WriteMap(list(map(MapCell, message.writes, message.last_write_s, message.pages_written, message.pages_changed)), message.now_s)
+    return WriteMap(
+        list(map(MapCell, message.writes, message.last_write_s, message.pages_written, message.pages_changed)),
+        message.now_s,
+    )
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,7 +42,8 @@ class Latency:
     """A histogram of request latencies. Histograms of several nodes or operations can be combined with ``+``."""
 
     sum_ns: int = 0  #: sum of all latencies
-    buckets: tuple[tuple[int, int], ...] = ()  #: (below_ns, count) pairs: each counts the latencies from the previous bound up to below_ns
+    # : (below_ns, count) pairs: each counts the latencies from the previous bound up to below_ns
+    buckets: tuple[tuple[int, int], ...] = ()
 
     @property
     def count(self) -> int:
@@ -51,16 +57,20 @@ class Latency:
         return Latency(self.sum_ns + other.sum_ns, tuple(sorted(counts.items())))
 
     def since(self, before: Latency) -> Latency:
-        """Returns this histogram minus an earlier sample of it. If the server restarted in between, returns it unchanged."""
+        """Returns this histogram minus an earlier sample of it. If the server restarted in between, returns it
+        unchanged."""
         counts = dict(self.buckets)
         for below_ns, count in before.buckets:
             counts[below_ns] = counts.get(below_ns, 0) - count
         if any(count < 0 for count in counts.values()):
             return self
-        return Latency(self.sum_ns - before.sum_ns, tuple((below_ns, count) for below_ns, count in sorted(counts.items()) if count))
+        return Latency(
+            self.sum_ns - before.sum_ns, tuple((below_ns, count) for below_ns, count in sorted(counts.items()) if count)
+        )
 
     def percentile(self, percent: float) -> int:
-        """Returns the latency in nanoseconds at this percentile, or 0 if there were no requests. It overestimates by at most one eighth."""
+        """Returns the latency in nanoseconds at this percentile, or 0 if there were no requests. It overestimates by at
+        most one eighth."""
         rank = self.count * (percent / 100) * (1 - 1e-12)
         sums = itertools.accumulate(count for _, count in self.buckets)
         return next((below_ns for (below_ns, _), seen in zip(self.buckets, sums) if seen >= rank), 0)
@@ -72,19 +82,29 @@ class OperationStats:
 
     operation: str  #: name as in the operation log: "read", "write", "add", "cas", "execute" …
     count: OperationCount
-    latency: Latency  #: from receiving a request until the response is written to the socket, or until a worker has prepared it
+    # : from receiving a request until the response is written to the socket, or until a worker has prepared it
+    latency: Latency
 
 
 def are_stats_valid(message: Any) -> bool:
     """Returns true if the histograms of a StatsResult message are well-formed."""
-    return all(len(one.latency_below_ns) == len(one.latency_count) and list(one.latency_below_ns) == sorted(set(one.latency_below_ns))
-               for one in message.operations)
+    return all(
+        len(one.latency_below_ns) == len(one.latency_count)
+        and list(one.latency_below_ns) == sorted(set(one.latency_below_ns))
+        for one in message.operations
+    )
 
 
 def parse_stats(message: Any) -> list[OperationStats]:
     """Converts a StatsResult message."""
-    return [OperationStats(one.operation, OperationCount(one.count.count, one.count.errors, one.count.bytes),
-                           Latency(one.latency_sum_ns, tuple(zip(one.latency_below_ns, one.latency_count)))) for one in message.operations]
+    return [
+        OperationStats(
+            one.operation,
+            OperationCount(one.count.count, one.count.errors, one.count.bytes),
+            Latency(one.latency_sum_ns, tuple(zip(one.latency_below_ns, one.latency_count))),
+        )
+        for one in message.operations
+    ]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,4 +132,6 @@ class Diagnosis:
 def parse_diagnosis(message: Any) -> Diagnosis:
     """Converts a DiagnoseResult message."""
     values = {field.name: getattr(message, field.name) for field in dataclasses.fields(Diagnosis)[:-1]}
-    return Diagnosis(**values, peers=tuple(PeerState(one.node, one.round_trip_ns, one.problem) for one in message.peers))
+    return Diagnosis(
+        **values, peers=tuple(PeerState(one.node, one.round_trip_ns, one.problem) for one in message.peers)
+    )

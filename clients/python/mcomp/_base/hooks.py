@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Instrumentation: the application's hooks, and the ``mcomp`` logger."""
+
 from __future__ import annotations
 
 import sys
@@ -21,23 +22,29 @@ class CallInfo:
     def __init__(self, config: Config, operation: str, ranges: list[tuple[int, int]]) -> None:
         self.grid = config.grid  #: name of the grid
         self.operation = operation  #: name of the method: "read", "write", "fetch_add" …; "transaction" for commit()
-        self.ranges = ranges  #: (address, length) pairs that the call accesses; for a call with several ranges, only those it writes
+        # : (address, length) pairs that the call accesses; for a call with several ranges, only those it writes
+        self.ranges = ranges
         nodes = {node for one in ranges for node, _, _ in config.by_node(*one)}
-        self.node = nodes.pop() if len(nodes) == 1 else None  #: the node that stores all ranges, or None if there are several or it is unknown
-        self.address = config._listed[self.node].address if self.node is not None else None  #: address of that node's server
+        # : the node that stores all ranges, or None if there are several or it is unknown
+        self.node = nodes.pop() if len(nodes) == 1 else None
+        # : address of that node's server
+        self.address = config._listed[self.node].address if self.node is not None else None
         self.duration = 0.0  #: in seconds; set when the call ends
         self.error: BaseException | None = None  #: the exception that the call raised, if any
         self.kept: dict[Any, Any] = {}  #: storage for hooks, to keep state such as a span until the call ends
 
     def __repr__(self) -> str:
-        return f"<mcomp call {self.operation} {self.ranges}, {self.duration:.6f} s" + (f", {self.error!r}>" if self.error else ">")
+        return f"<mcomp call {self.operation} {self.ranges}, {self.duration:.6f} s" + (
+            f", {self.error!r}>" if self.error else ">"
+        )
 
 
 class Hook:
-    """Base class for observers of grids, for metrics, traces and logs. Override the methods you need. Pass the hook to :class:`Grid` as ``hooks=[…]``, or
-    append it to ``mcomp.hooks`` to observe all grids created afterwards.
+    """Base class for observers of grids, for metrics, traces and logs. Override the methods you need. Pass the hook to
+    :class:`Grid` as ``hooks=[…]``, or append it to ``mcomp.hooks`` to observe all grids created afterwards.
 
-    The methods run in the thread or event loop that makes the call, so they must not block. Exceptions from them are logged and otherwise ignored.
+    The methods run in the thread or event loop that makes the call, so they must not block. Exceptions from them are
+    logged and otherwise ignored.
     """
 
     def call_started(self, call: CallInfo) -> None:
@@ -59,6 +66,7 @@ hooks: list[Hook] = []  #: global hooks, added to every grid created afterwards
 def logger() -> logging.Logger:
     """Returns the package's logger."""
     import logging  # imported lazily, since it is slow to load
+
     log = logging.getLogger("mcomp")
     if not log.handlers:
         log.addHandler(logging.NullHandler())  # print nothing unless the application configures logging
@@ -66,17 +74,24 @@ def logger() -> logging.Logger:
 
 
 def report_exception(text: str, error: BaseException) -> None:
-    """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not lost."""
+    """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not
+    lost."""
     import logging  # imported lazily, since both are slow to load
     import traceback
+
     log = logger()
     if not log.isEnabledFor(logging.ERROR):
         return
-    if log.propagate and logging.getLogger().handlers or any(not isinstance(one, logging.NullHandler) for one in log.handlers):
+    if (
+        log.propagate
+        and logging.getLogger().handlers
+        or any(not isinstance(one, logging.NullHandler) for one in log.handlers)
+    ):
         log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)
-    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)  # the three-argument form, which Python 3.9 requires
+    # the three-argument form, which Python 3.9 requires
+    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)
 
 
 def _call_hook(method: Callable[..., None], *args: Any) -> None:
@@ -89,7 +104,9 @@ def _call_hook(method: Callable[..., None], *args: Any) -> None:
 class HookScope:
     """Context manager that reports the start and end of a call to hooks."""
 
-    def __init__(self, observers: tuple[Hook, ...], config: Config, operation: str, ranges: list[tuple[int, int]]) -> None:
+    def __init__(
+        self, observers: tuple[Hook, ...], config: Config, operation: str, ranges: list[tuple[int, int]]
+    ) -> None:
         self.observers, self.begin = observers, 0.0
         self.info = CallInfo(config, operation, ranges)
 
@@ -136,7 +153,8 @@ def connection_made(conn: Connection) -> None:
 
 
 def connection_lost(conn: Connection, reason: str, has_requests: bool) -> None:
-    """Logs a lost connection and notifies the hooks. The message is a warning if `has_requests` is set, because a caller is then affected."""
+    """Logs a lost connection and notifies the hooks. The message is a warning if `has_requests` is set, because a
+    caller is then affected."""
     engine, node, address = conn.engine, conn.node, str(conn.place.endpoint)
     grid = engine.config.grid
     (logger().warning if has_requests else logger().info)("grid %s: node %d (%s): %s", grid, node, address, reason)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fallbacks for Linux features that macOS or Windows lack."""
+
 from __future__ import annotations
 
 import errno
@@ -35,7 +36,8 @@ class _Select:
             threading.Event().wait(seconds)
             return []
         writers = [file for file, events in self._events.items() if events & POLLOUT]
-        readable, writable, failed = select.select(list(self._events), writers, writers, seconds)  # Windows reports a failed connect in the third set
+        # Windows reports a failed connect in the third set
+        readable, writable, failed = select.select(list(self._events), writers, writers, seconds)
         ready = dict.fromkeys(readable, POLLIN)
         for file in {*writable, *failed}:
             ready[file] = ready.get(file, 0) | POLLOUT
@@ -48,6 +50,7 @@ def new_poll() -> Any:
 
 
 if sys.platform == "win32":
+
     class Socket(socket.socket):
         """Emulates scatter/gather I/O, which Python's sockets lack on Windows."""
 
@@ -85,7 +88,8 @@ def boot_time() -> float:
 
 
 def large_temp_directory() -> str | None:
-    """Returns a temporary directory with space for a snapshot, or None for the default. Avoids /tmp, which may be in memory."""
+    """Returns a temporary directory with space for a snapshot, or None for the default. Avoids /tmp, which may be in
+    memory."""
     return os.environ.get("TMPDIR") or (None if sys.platform == "win32" else "/var/tmp")
 
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Durations and sizes as applications pass them."""
+
 from __future__ import annotations
 
 from datetime import timedelta
@@ -12,13 +13,11 @@ Size = Union[int, str]  #: bytes, or a string with a unit, such as "64MB" or "1.
 
 
 @overload
-def to_seconds(duration: Duration) -> float:
-    ...
+def to_seconds(duration: Duration) -> float: ...
 
 
 @overload
-def to_seconds(duration: None) -> None:
-    ...
+def to_seconds(duration: None) -> None: ...
 
 
 def to_seconds(duration: Duration | None) -> float | None:
@@ -27,15 +26,14 @@ def to_seconds(duration: Duration | None) -> float | None:
 
 
 @overload
-def to_bytes(size: Size, what: str = ...) -> int:
-    ...
+def to_bytes(size: Size, what: str = ...) -> int: ...
 
 
 @overload
-def to_bytes(size: None, what: str = ...) -> None:
-    ...
+def to_bytes(size: None, what: str = ...) -> None: ...
 
 
 def to_bytes(size: Size | None, what: str = "size") -> int | None:
-    """Converts a string to bytes, with the units of mcomp.cfg. Returns anything else unchanged. Raises InvalidArgument, which names the argument `what`."""
+    """Converts a string to bytes, with the units of mcomp.cfg. Returns anything else unchanged. Raises InvalidArgument,
+    which names the argument `what`."""
     return _size(what, size) if isinstance(size, str) else size

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Parser for connection strings, such as ``mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s``."""
+
 from __future__ import annotations
 
 import os
@@ -42,9 +43,12 @@ class Url(NamedTuple):
         return {**given, **{name: value for name, value in defaults.items() if given.get(name) is None}}
 
     def check_name(self, grid: str) -> None:
-        """Raises FailedPrecondition if the connection string names a grid other than `grid`, the name that the nodes report."""
+        """Raises FailedPrecondition if the connection string names a grid other than `grid`, the name that the nodes
+        report."""
         if self.grid and self.grid != grid:
-            raise FailedPrecondition(f'the connection string names grid "{self.grid}", and the nodes belong to grid "{grid}"')
+            raise FailedPrecondition(
+                f'the connection string names grid "{self.grid}", and the nodes belong to grid "{grid}"'
+            )
 
 
 def is_url(config: Any) -> bool:
@@ -53,14 +57,16 @@ def is_url(config: Any) -> bool:
 
 
 def find_url(config: Any) -> Url | None:
-    """Parses `config` if it is a connection string, or ``$MCOMP_URL`` if `config` is None. Otherwise returns None. Raises InvalidArgument."""
+    """Parses `config` if it is a connection string, or ``$MCOMP_URL`` if `config` is None. Otherwise returns None.
+    Raises InvalidArgument."""
     if config is None and os.environ.get("MCOMP_URL"):
         return parse(os.environ["MCOMP_URL"], "MCOMP_URL")
     return parse(config) if is_url(config) else None
 
 
 def parse(text: str, name: str = "connection string") -> Url:
-    """Parses a connection string, or raises InvalidArgument with `name` as the prefix. Errors never quote the string, which might contain a password."""
+    """Parses a connection string, or raises InvalidArgument with `name` as the prefix. Errors never quote the string,
+    which might contain a password."""
     try:
         return _parse(text)
     except InvalidArgument as error:
@@ -77,7 +83,9 @@ def _decode(text: str) -> str:
 
 def _check_text(text: str) -> None:
     if "@" in text:
-        _fail("it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40")
+        _fail(
+            "it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40"
+        )
     if re.search("[^!-~]|#", text):
         _fail("write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20")
     if re.search("%(?![0-9A-Fa-f]{2})", text):
@@ -105,7 +113,8 @@ def _parse_addresses(text: str) -> tuple[str, ...]:
 
 
 def _strip_scheme(text: str) -> str:
-    """Returns the text after the scheme. Ignores surrounding white space and one pair of quotes, which ``docker run --env-file`` keeps."""
+    """Returns the text after the scheme. Ignores surrounding white space and one pair of quotes, which
+    ``docker run --env-file`` keeps."""
     text = text.strip(" \t\r\n")
     if len(text) >= 2 and text[0] in "\"'" and text[-1] == text[0]:
         text = text[1:-1]
@@ -114,7 +123,7 @@ def _strip_scheme(text: str) -> str:
         _fail("write mcomp://HOST:PORT")
     if scheme.start():
         _fail("remove the text before mcomp://, such as a quote, a space or an invisible character")
-    return text[scheme.end():]
+    return text[scheme.end() :]
 
 
 def _parse(text: str) -> Url:
@@ -169,7 +178,8 @@ def _edit_distance(a: str, b: str) -> int:
 
 
 def _suggest_option(name: str) -> str:
-    """Returns a hint for an unknown option: the closest known name if it is similar enough, or else the list of options."""
+    """Returns a hint for an unknown option: the closest known name if it is similar enough, or else the list of
+    options."""
     nearest = min(_OPTIONS, key=lambda known: _edit_distance(name, known))
     if _edit_distance(name, nearest) <= max(1, (len(name) + 2) // 3):
         return f"did you mean {nearest}?"

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The grid that a client tries if it has no configuration at all. ``mcomp dev`` starts one there."""
+
 from __future__ import annotations
 
 import errno
@@ -29,10 +30,15 @@ def _is_port_closed() -> bool:
 
 
 def fetch_default_config(fetch: Callable[[Url], Config]) -> Config:
-    """Calls `fetch` with the default address. If nothing listens there, raises the same error class as for a missing mcomp.cfg."""
+    """Calls `fetch` with the default address. If nothing listens there, raises the same error class as for a missing
+    mcomp.cfg."""
     if _is_port_closed():
-        raise unreadable(DEFAULT_PATH, errno.ENOENT, f"no configuration (looked at $MCOMP_URL, $MCOMP_CONFIG, ./{DEFAULT_PATH} and {SYSTEM_PATH}), "
-                                                     f"and nothing answers at {_HOST}:{_PORT}: {_REMEDY}")
+        raise unreadable(
+            DEFAULT_PATH,
+            errno.ENOENT,
+            f"no configuration (looked at $MCOMP_URL, $MCOMP_CONFIG, ./{DEFAULT_PATH} and {SYSTEM_PATH}), "
+            f"and nothing answers at {_HOST}:{_PORT}: {_REMEDY}",
+        )
     try:
         return fetch(Url((f"{_HOST}:{_PORT}",)))
     except Error as error:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Discovers a grid's configuration from its nodes. One node's status has everything except the other nodes' addresses. Those come from the WRONG_NODE errors
-that it returns for reads of their segments."""
+"""Discovers a grid's configuration from its nodes. One node's status has everything except the other nodes' addresses.
+Those come from the WRONG_NODE errors that it returns for reads of their segments."""
+
 from __future__ import annotations
 
 import os
@@ -19,7 +20,8 @@ if TYPE_CHECKING:
 
 
 class SeedConfig(Config):
-    """A placeholder configuration that has only the addresses of one or more nodes. Its connections accept any node number and grid size."""
+    """A placeholder configuration that has only the addresses of one or more nodes. Its connections accept any node
+    number and grid size."""
 
     def __init__(self, addresses: Sequence[str], files: Files, grid: str = "") -> None:  # pylint: disable=super-init-not-called
         ca, cert, key = files
@@ -32,9 +34,12 @@ class SeedConfig(Config):
         self.ca = os.path.abspath(ca) if ca else None
         if any(files) and not grid:
             from .._conn.tls import read_grid_name  # imported lazily, since it is slow to load
+
             cert = cert or os.environ.get("MCOMP_CERT")
             if not cert:
-                raise Unauthenticated("which certificate is yours? Give its files as cert and key, or name them in MCOMP_CERT and MCOMP_KEY")
+                raise Unauthenticated(
+                    "which certificate is yours? Give its files as cert and key, or name them in MCOMP_CERT and MCOMP_KEY"
+                )
             self.grid = read_grid_name(cert)
 
 
@@ -64,7 +69,9 @@ class _Discovery(PlainOp):
         status, given, number = answer.full.node_status, self.engine.config.addresses, piece.conn.node
         count = max(status.nodes, status.node_count)
         if status.joining:
-            self.why = self.why or Why(Status.UNAVAILABLE, f"it is node {status.node}, which has not joined the grid yet", number)
+            self.why = self.why or Why(
+                Status.UNAVAILABLE, f"it is node {status.node}, which has not joined the grid yet", number
+            )
             return True
         if not status.node < count <= NODES_MAX or not status.nodes or not status.segment_size:
             return False
@@ -72,10 +79,16 @@ class _Discovery(PlainOp):
             if other is not piece:
                 self.withdraw(other)
         if len(given) == count and status.node != number:
-            self.why = Why(Status.INVALID_ARGUMENT, f"it is node {status.node}: give the addresses of all nodes in their order, or that of one node", number)
+            self.why = Why(
+                Status.INVALID_ARGUMENT,
+                f"it is node {status.node}: give the addresses of all nodes in their order, or that of one node",
+                number,
+            )
             return True
         self.nodes, self.initial_nodes, self.value = count, status.nodes, (status.grid, status.segment_size)
-        self.addresses_by_node = dict(enumerate(given)) if len(given) in (count, status.nodes) and status.node == number else {}
+        self.addresses_by_node = (
+            dict(enumerate(given)) if len(given) in (count, status.nodes) and status.node == number else {}
+        )
         hello, is_pair = piece.conn.told, bool(piece.conn.told.second_address)
         if is_pair and not self.record_address(status.node, hello):
             return False
@@ -86,10 +99,13 @@ class _Discovery(PlainOp):
         return True
 
     def record_address(self, node: int, response: Any) -> bool:
-        """Records a node's addresses from a response. If the grid knows the node by a different address than the caller gave, its second address stays
-        unknown. Returns false if an address is malformed."""
+        """Records a node's addresses from a response. If the grid knows the node by a different address than the caller
+        gave, its second address stays unknown. Returns false if an address is malformed."""
         try:
-            address, second = parse_endpoint(response.address), parse_endpoint(response.second_address) if response.second_address else None
+            address, second = (
+                parse_endpoint(response.address),
+                parse_endpoint(response.second_address) if response.second_address else None,
+            )
             if self.addresses_by_node.setdefault(node, address) in (address, second):
                 self.addresses_by_node[node] = address
                 if second is not None:
@@ -112,8 +128,14 @@ class _Discovery(PlainOp):
             config = self.engine.config
             max_bytes = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
             nodes = range(self.initial_nodes)
-            addresses, second_addresses = [self.addresses_by_node[node] for node in nodes], [self.second_by_node.get(node) for node in nodes]
-            added = [NodeConfig(self.addresses_by_node[node], second_address=self.second_by_node.get(node)) for node in range(len(nodes), self.nodes)]
+            addresses, second_addresses = (
+                [self.addresses_by_node[node] for node in nodes],
+                [self.second_by_node.get(node) for node in nodes],
+            )
+            added = [
+                NodeConfig(self.addresses_by_node[node], second_address=self.second_by_node.get(node))
+                for node in range(len(nodes), self.nodes)
+            ]
             self.value = *self.value, addresses, max_bytes, config.ca, (), second_addresses, (), added
         super().finish()
 
@@ -133,8 +155,10 @@ def discover() -> Call[Config]:
 
 
 def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:
-    """Fetches the configuration from the nodes in `url`. Blocks. `options` are passed to the temporary Grid that does this."""
+    """Fetches the configuration from the nodes in `url`. Blocks. `options` are passed to the temporary Grid that does
+    this."""
     from .grid import Grid
+
     ca, cert, key = files = (files[0] or os.environ.get("MCOMP_CA"), *files[1:])
     with Grid(SeedConfig(url.addresses, files, url.grid), ca=ca, cert=cert, key=key, **options) as grid:
         config = grid._run(discover(), None)

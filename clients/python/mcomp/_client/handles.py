@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Transaction and Region classes of the blocking interface."""
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -17,22 +18,24 @@ if TYPE_CHECKING:
 
 
 class Transaction(TransactionItems):
-    """An atomic set of compares, reads, writes and adds on any nodes. If every compare matches, all other items take effect at one instant; otherwise none
-    does. It can also change dictionaries and job queues. Created by :meth:`Grid.transaction`. Not thread-safe. It may be committed repeatedly."""
+    """An atomic set of compares, reads, writes and adds on any nodes. If every compare matches, all other items take
+    effect at one instant; otherwise none does. It can also change dictionaries and job queues. Created by
+    :meth:`Grid.transaction`. Not thread-safe. It may be committed repeatedly."""
 
     def __init__(self, grid: Grid, region: Region | None = None) -> None:
         super().__init__(grid.config, region)
         self._grid: Grid = grid
 
     def commit(self, *, attempts: int = 0, wait: Duration = 0.0, timeout: Duration | None = None) -> Committed:
-        """Commit the transaction. Conflicts are retried until the timeout, or for at most ``attempts`` attempts if that is set.
+        """Commit the transaction. Conflicts are retried until the timeout, or for at most ``attempts`` attempts if that
+        is set.
 
-        ``wait``: if a compare fails, the node waits up to this many seconds (at most 60, added to the usual timeout) until all compares match. Use it to
-        wait for work without polling. All items must be on one node. If another transaction gets there first, this one keeps waiting. Raises
-        :class:`CompareFailed` when the wait expires.
+        ``wait``: if a compare fails, the node waits up to this many seconds (at most 60, added to the usual timeout)
+        until all compares match. Use it to wait for work without polling. All items must be on one node. If another
+        transaction gets there first, this one keeps waiting. Raises :class:`CompareFailed` when the wait expires.
 
-        Raises :class:`CompareFailed`, :class:`StepRefused`, :class:`Conflict`, or another :class:`Error`. Its ``unknown`` is empty unless the outcome is
-        unknown.
+        Raises :class:`CompareFailed`, :class:`StepRefused`, :class:`Conflict`, or another :class:`Error`. Its
+        ``unknown`` is empty unless the outcome is unknown.
         """
         wait = to_seconds(wait)
         if self._steps:
@@ -40,14 +43,17 @@ class Transaction(TransactionItems):
         if wait and timeout is None:
             timeout = self._grid._options.timeout + wait
         if self._region is not None:
-            return self._grid._steps_within(epochs.execute(self._region, self._places, lambda: self._commit(attempts, wait)), timeout)
+            return self._grid._steps_within(
+                epochs.execute(self._region, self._places, lambda: self._commit(attempts, wait)), timeout
+            )
         return self._grid._run(self._commit(attempts, wait), timeout)
 
 
 class Region(RegionBase):
-    """A named range of the grid, returned by :meth:`mcomp.Grid.region` and :meth:`mcomp.Grid.create_region`. Access outside it raises :class:`OutOfRange`.
-    After the region is dropped, or a snapshot without it is restored, calls raise :class:`NotFound` and change nothing, since its bytes may belong to
-    another region. A number obtained from :meth:`address` has no such protection."""
+    """A named range of the grid, returned by :meth:`mcomp.Grid.region` and :meth:`mcomp.Grid.create_region`. Access
+    outside it raises :class:`OutOfRange`. After the region is dropped, or a snapshot without it is restored, calls
+    raise :class:`NotFound` and change nothing, since its bytes may belong to another region. A number obtained from
+    :meth:`address` has no such protection."""
 
     def __init__(self, grid: Grid, info: RegionInfo) -> None:
         super().__init__(info)
@@ -70,33 +76,40 @@ class Region(RegionBase):
         return before
 
     def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: Duration | None = None) -> Swap:
-        """Replace the 64-bit integer at the offset if it equals ``expected``, like :meth:`mcomp.Grid.compare_and_swap`."""
+        """Replace the 64-bit integer at the offset if it equals
+        ``expected``, like :meth:`mcomp.Grid.compare_and_swap`."""
         swap: Swap = self.grid._steps_within(epochs.compare_and_swap(self, offset, expected, desired), timeout)
         return swap
 
     def transaction(self) -> Transaction:
         """Like :meth:`mcomp.Grid.transaction`, with offsets instead of addresses::
 
-            before = region.transaction().compare(0, 100).add(0, -40).add(8, 40).commit().adds
+        before = region.transaction().compare(0, 100).add(0, -40).add(8, 40).commit().adds
         """
         return Transaction(self.grid, self)
 
     def wait(self, offset: int, expected: Data | int, *, timeout: Duration | None = None) -> None:
-        """Wait until the bytes at the offset equal ``expected``; an int means a 64-bit integer. The bytes must be on one node. Does not slow down writers.
-        Raises :class:`TimedOut`."""
+        """Wait until the bytes at the offset equal ``expected``; an int means a 64-bit integer. The bytes must be on
+        one node. Does not slow down writers. Raises :class:`TimedOut`."""
         self.grid._steps_within(epochs.wait(self, offset, expected, timeout), timeout)
 
     def watch(self, offset: int = 0, length: int | None = None) -> Watch:
-        """Like :meth:`mcomp.Grid.watch`. Changes carry grid addresses, not offsets. Raises :class:`NotFound` as soon as the region no longer exists."""
+        """Like :meth:`mcomp.Grid.watch`. Changes carry grid addresses, not offsets. Raises :class:`NotFound` as soon as
+        the region no longer exists."""
         from .watch import Watch
+
         length = self._length_or_remainder(offset, length)
         return Watch(self.grid, self.address(offset, length), length, self)
 
     def array(self, *, views: bool = True) -> GridArray:
-        """Return the region as an array, like :meth:`mcomp.Grid.array` but with views by default. An untyped region is an array of bytes."""
+        """Return the region as an array, like :meth:`mcomp.Grid.array` but with views by default. An untyped region is
+        an array of bytes."""
         from .._arrays.array import GridArray
+
         info = self.info
-        return GridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", views, self)
+        return GridArray(
+            self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", views, self
+        )
 
     def refresh(self, *, timeout: Duration | None = None) -> None:
         """Reload the region's metadata, to pick up a new length. Raises :class:`NotFound` if it was dropped."""

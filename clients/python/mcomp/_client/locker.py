@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Acquires and renews the locks of a grid object. It is one lock owner as defined in docs/reference/protocol.md, and has its own connections.
+"""Acquires and renews the locks of a grid object. It is one lock owner as defined in docs/reference/protocol.md, and
+has its own connections.
 
-Threads share one engine: a thread that waits for a lock drives it on behalf of all. When none does, a background thread polls it, so that leases are renewed
-even if the application is busy or its event loop is blocked.
+Threads share one engine: a thread that waits for a lock drives it on behalf of all. When none does, a background thread
+polls it, so that leases are renewed even if the application is busy or its event loop is blocked.
 """
+
 from __future__ import annotations
 
 import atexit
@@ -35,7 +37,8 @@ if TYPE_CHECKING:
 LEASE_S = 10.0  # assumed until the node reports the actual lease
 RENEWALS = 3  # renewals per lease period
 RETRY_S = 0.1  # pause before a retry
-REQUEST_FIELDS = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}  # field in the Request message for each kind of request
+# field in the Request message for each kind of request
+REQUEST_FIELDS = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}
 POLL_S = 0.25  # poll interval; the node frees our locks unless a lost connection is restored within a second
 WAIT_FOREVER_MS = (1 << 32) - 1
 
@@ -45,8 +48,16 @@ class _Request(PlainOp):
 
     sent_at = -math.inf
 
-    def __init__(self, engine: Engine, timeout: float, node: int, kind: int, fields: dict[str, Any], done: Callable[[_Request], None],
-                 begun: float | None = None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        timeout: float,
+        node: int,
+        kind: int,
+        fields: dict[str, Any],
+        done: Callable[[_Request], None],
+        begun: float | None = None,
+    ) -> None:
         super().__init__(engine, timeout)
         self.node, self.fields, self.callback, self.begun = node, fields, done, begun
         self.add_piece(node, kind)
@@ -56,7 +67,9 @@ class _Request(PlainOp):
         self.sent_at = now()
         if self.begun is not None:
             self.fields["waited_us"] = int((self.sent_at - self.begun) * 1e6)
-        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{REQUEST_FIELDS[piece.kind]: self.fields}))]
+        return [
+            wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{REQUEST_FIELDS[piece.kind]: self.fields}))
+        ]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if answer.kind != piece.kind:
@@ -77,7 +90,8 @@ class NodeLockState:
         self.pending_count = 0  # number of acquire requests in flight
         self.epoch = conn.epoch  # epoch of the connection on which these locks were acquired or reclaimed
         self.lease = LEASE_S
-        self.requested_lease = 0.0  # the lease last requested, or 0. Every Take repeats it, in case the server has restarted
+        # the lease last requested, or 0. Every Take repeats it, in case the server has restarted
+        self.requested_lease = 0.0
         self.lease_number = 0
         self.end, self.renew = -math.inf, math.inf  # when the lease expires and when to renew it, by our estimate
         self.renewal: _Request | None = None
@@ -88,21 +102,23 @@ class NodeLockState:
         self.lease, self.end, self.renew = lease, min(self.end, at + lease), min(self.renew, at + lease / RENEWALS)
 
     def extend_lease(self, request: _Request) -> None:
-        """Extends the lease after a response. The lease counts from when the request was sent, so time spent waiting for a lock does not extend it."""
+        """Extends the lease after a response. The lease counts from when the request was sent, so time spent waiting
+        for a lock does not extend it."""
         if request.sent_at + self.lease > self.end:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
 
 
 class Locker:
-    """The lock manager of one grid object. A thread must hold the token from the list `free` to use the engine. The token is moved atomically, because a
-    signal handler may raise an exception at any point."""
+    """The lock manager of one grid object. A thread must hold the token from the list `free` to use the engine. The
+    token is moved atomically, because a signal handler may raise an exception at any point."""
 
     def __init__(self, options: Options) -> None:
         self.owner, self.numbers = os.urandom(16), itertools.count(1)
         self.name = f"{socket.gethostname()} {os.getpid()}"
         self.nodes: dict[int, NodeLockState] = {}
         self.tickets: dict[int, Ticket] = {}  # all tickets that a node may know, by number
-        self.actions: deque[Callable[[], None]] = deque()  # actions that need the engine. They must be idempotent: an interrupted one runs again
+        # actions that need the engine. They must be idempotent: an interrupted one runs again
+        self.actions: deque[Callable[[], None]] = deque()
         self.session = WakeableSession(options, LineLocks())
         self.free: list[Any] = [None]
         self.lost: list[list[Any]] = []  # token lists of threads that were interrupted while releasing the token
@@ -139,9 +155,11 @@ class Locker:
 
     def acquire_async(self, ticket: Ticket, timeout: float, done: Callable[[Ticket | Error], None]) -> None:
         """Starts to acquire a lock without blocking. done() is called in an arbitrary thread."""
+
         def finish(outcome: Ticket | Error) -> None:
             self.async_tickets.discard(ticket)
             done(outcome)
+
         ticket.done = finish
         self.async_tickets.add(ticket)
         self._submit(ticket, timeout)
@@ -168,7 +186,8 @@ class Locker:
         self.stopping = True
         self.alarm.put(None)
         self.session.wake_up()
-        if threading.get_ident() not in (self.leader, self.thread.ident):  # do not join from a signal handler or callback: the thread stops after that returns
+        # do not join from a signal handler or callback: the thread stops after that returns
+        if threading.get_ident() not in (self.leader, self.thread.ident):
             self.thread.join()
         atexit.unregister(self.close)
 
@@ -183,8 +202,8 @@ class Locker:
     # ---- driving the engine ----
 
     def _try_drive(self, is_done: Callable[[], bool], seconds: float | None) -> bool:
-        """Drives the engine until is_done(). With `seconds` 0 it polls once, and with None it only sends. Returns false if another thread holds the token;
-        the caller must then wake that thread."""
+        """Drives the engine until is_done(). With `seconds` 0 it polls once, and with None it only sends. Returns false
+        if another thread holds the token; the caller must then wake that thread."""
         held: list[Any] = []
         try:
             for one in list(self.lost):
@@ -237,7 +256,8 @@ class Locker:
                 session.settle()
 
     def _recover(self) -> None:
-        """Recovers from an exception that interrupted the engine: starts a new engine and rebuilds the requests from the tickets."""
+        """Recovers from an exception that interrupted the engine: starts a new engine and rebuilds the requests from
+        the tickets."""
         self.broken = True
         self.session.settle()
         engine = self.session.engine
@@ -258,11 +278,14 @@ class Locker:
         self.broken = False
 
     def _run(self) -> None:
-        """The background thread. While no other thread drives the engine, it polls it to renew leases and restore lost connections."""
+        """The background thread. While no other thread drives the engine, it polls it to renew leases and restore lost
+        connections."""
         while not self.stopping:
             if self.async_tickets or self.tickets or self.actions:
                 self._try_drive(lambda: False, 0)
-                self._try_drive(lambda: self.stopping or not (self.async_tickets or self.session.engine.pending), math.inf)
+                self._try_drive(
+                    lambda: self.stopping or not (self.async_tickets or self.session.engine.pending), math.inf
+                )
             try:
                 self.alarm.get(timeout=POLL_S if self.async_tickets or self.tickets or self.actions else None)
             except queue.Empty:
@@ -288,7 +311,13 @@ class Locker:
 
     def _lock_fields(self, ticket: Ticket) -> dict[str, Any]:
         """Returns the fields that identify a lock in every request."""
-        return {"address": ticket.address, "owner": self.owner, "ticket": ticket.number, "value": ticket.value, "memory": ticket.memory}
+        return {
+            "address": ticket.address,
+            "owner": self.owner,
+            "ticket": ticket.number,
+            "value": ticket.value,
+            "memory": ticket.memory,
+        }
 
     def _start_acquire(self, ticket: Ticket) -> None:
         if ticket.number or ticket.state == RELEASED:  # already started, or cancelled
@@ -306,11 +335,24 @@ class Locker:
     def _send_acquire(self, ticket: Ticket) -> None:
         node_state = ticket.node_state
         node_state.pending_count += 1
-        node_state.set_lease(min(node_state.lease, node_state.requested_lease or math.inf))  # a longer lease applies only once the node has confirmed it
-        fields = {**self._lock_fields(ticket), "shared": ticket.shared, "wait_ms": WAIT_FOREVER_MS if ticket.wait else 0, "name": ticket.name,
-                  "lease_ms": int(node_state.requested_lease * 1000)}
-        _Request(self.session.engine, ticket.deadline - self.session.engine.now, node_state.conn.node, wire.TAKE, fields,
-                 functools.partial(self._on_acquire_reply, ticket), ticket.begun)
+        # a longer lease applies only once the node has confirmed it
+        node_state.set_lease(min(node_state.lease, node_state.requested_lease or math.inf))
+        fields = {
+            **self._lock_fields(ticket),
+            "shared": ticket.shared,
+            "wait_ms": WAIT_FOREVER_MS if ticket.wait else 0,
+            "name": ticket.name,
+            "lease_ms": int(node_state.requested_lease * 1000),
+        }
+        _Request(
+            self.session.engine,
+            ticket.deadline - self.session.engine.now,
+            node_state.conn.node,
+            wire.TAKE,
+            fields,
+            functools.partial(self._on_acquire_reply, ticket),
+            ticket.begun,
+        )
 
     def _on_acquire_reply(self, ticket: Ticket, op: _Request) -> None:
         node_state, error = ticket.node_state, op.error
@@ -346,8 +388,14 @@ class Locker:
             self._release(ticket)
 
     def _release(self, ticket: Ticket) -> None:
-        _Request(self.session.engine, math.inf, ticket.node_state.conn.node, wire.RELEASE, self._lock_fields(ticket),
-                 functools.partial(self._on_release_reply, ticket))
+        _Request(
+            self.session.engine,
+            math.inf,
+            ticket.node_state.conn.node,
+            wire.RELEASE,
+            self._lock_fields(ticket),
+            functools.partial(self._on_release_reply, ticket),
+        )
 
     def _on_release_reply(self, ticket: Ticket, op: _Request) -> None:
         self.tickets.pop(ticket.number, None)
@@ -355,7 +403,8 @@ class Locker:
             ticket.node_state.extend_lease(op)
 
     def _mark_lost(self, ticket: Ticket) -> None:
-        """Treats the lock as lost and calls its callback. Also releases it, in case the node still considers it held."""
+        """Treats the lock as lost and calls its callback. Also releases it, in case the node still considers it
+        held."""
         if ticket.state != HELD:
             return
         self._leave(ticket)
@@ -378,13 +427,30 @@ class Locker:
             node_state.epoch = node_state.conn.epoch
             for ticket in list(node_state.held.values()):
                 if ticket.claim is None:  # a pending claim is resent on each new connection
-                    fields = {**self._lock_fields(ticket), "shared": ticket.shared, "name": ticket.name, "lease_ms": int(node_state.requested_lease * 1000)}
-                    ticket.claim = _Request(self.session.engine, math.inf, node_state.conn.node, wire.TAKE, fields,
-                                            functools.partial(self._on_reclaim_reply, ticket))
+                    fields = {
+                        **self._lock_fields(ticket),
+                        "shared": ticket.shared,
+                        "name": ticket.name,
+                        "lease_ms": int(node_state.requested_lease * 1000),
+                    }
+                    ticket.claim = _Request(
+                        self.session.engine,
+                        math.inf,
+                        node_state.conn.node,
+                        wire.TAKE,
+                        fields,
+                        functools.partial(self._on_reclaim_reply, ticket),
+                    )
         if at >= node_state.renew:
             if node_state.renewal is None:
-                node_state.renewal = _Request(self.session.engine, math.inf, node_state.conn.node, wire.KEEP_OWNER, {"owner": self.owner},
-                                              lambda op: self._on_renew_reply(node_state, op))
+                node_state.renewal = _Request(
+                    self.session.engine,
+                    math.inf,
+                    node_state.conn.node,
+                    wire.KEEP_OWNER,
+                    {"owner": self.owner},
+                    lambda op: self._on_renew_reply(node_state, op),
+                )
             node_state.renew = at + RETRY_S
         return min(node_state.renew, node_state.end if at < node_state.end else math.inf)
 

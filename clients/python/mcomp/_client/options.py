@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The options of a Grid, and its fork handler. Both the blocking and the asyncio interface use them."""
+
 from __future__ import annotations
 
 import os
@@ -44,17 +45,28 @@ def program_name() -> str:
 class Options:
     """The resolved options of a blocking or asyncio Grid."""
 
-    def __init__(self, config: ConfigSource, timeout: Duration | None, connect_timeout: Duration | None, client_name: str | None, files: Files,
-                 same_memory: bool = False, retry_writes: bool = False, grid_hooks: Iterable[Hook] = ()) -> None:
+    def __init__(
+        self,
+        config: ConfigSource,
+        timeout: Duration | None,
+        connect_timeout: Duration | None,
+        client_name: str | None,
+        files: Files,
+        same_memory: bool = False,
+        retry_writes: bool = False,
+        grid_hooks: Iterable[Hook] = (),
+    ) -> None:
         url = find_url(config)
         if url is not None:
             from .discover import fetch_config
+
             merged = url.options({"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name})
             timeout, connect_timeout, client_name = merged.values()
             files = url.files(files)
             config = fetch_config(url, files, merged)
         elif config is None and is_config_absent():
             from .discover import fetch_config
+
             given = {"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name}
             config = fetch_default_config(lambda default_url: fetch_config(default_url, files, given))
         connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else to_seconds(connect_timeout)
@@ -63,7 +75,10 @@ class Options:
         self.config = config if isinstance(config, Config) else Config.load(config)
         self.timeout = self.resolve_timeout(TIMEOUT_S if timeout is None else timeout)
         self.connect_timeout = connect_timeout
-        self.client_name, self.program = truncate_name(client_name or f"python-mcomp/{VERSION}"), truncate_name(client_name or program_name())
+        self.client_name, self.program = (
+            truncate_name(client_name or f"python-mcomp/{VERSION}"),
+            truncate_name(client_name or program_name()),
+        )
         self.places: dict[int, NodeAddresses] = {}  # this and the next three fields are shared by all engines
         self.region_epochs: dict[int, int] = {}
         self.hellos: dict[int, NodeHello] = {}
@@ -75,10 +90,12 @@ class Options:
         self.identity: Identity | None = None
         if self.config.ca is not None or any(files):
             from .._conn.tls import Identity  # imported lazily, since it is slow to load
+
             self.identity = Identity(self.config, *files)
 
     def __getstate__(self) -> dict[str, Any]:
-        """Omits the hooks, which may not be picklable, and the resolved addresses, which may differ in another process."""
+        """Omits the hooks, which may not be picklable, and the resolved addresses, which may differ in another
+        process."""
         return {name: value for name, value in vars(self).items() if name not in ("hooks", "places")}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
@@ -105,7 +122,12 @@ class Options:
         engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
         engine.places, engine.region_epochs = self.places, self.region_epochs
         engine.program = self.program
-        engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = self.hellos, self.first_memory, self.retry_writes, self.hooks
+        engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = (
+            self.hellos,
+            self.first_memory,
+            self.retry_writes,
+            self.hooks,
+        )
         engine.end = self.end
         return engine
 

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A session is an engine and a poll object, driven by the calling thread. The blocking interface uses one for each call in flight."""
+"""A session is an engine and a poll object, driven by the calling thread. The blocking interface uses one for each call
+in flight."""
+
 from __future__ import annotations
 
 import math
@@ -62,7 +64,9 @@ class _Session(Watcher):
         elif call.question:
             op = ask(engine, call.question, call.start, timeout, self.wait)
         else:
-            op = execute(engine, call.plan, call.start, timeout, self.wait) if call.plan else call.start(engine, timeout)
+            op = (
+                execute(engine, call.plan, call.start, timeout, self.wait) if call.plan else call.start(engine, timeout)
+            )
         engine.flush()
         while not op.done:
             check_fork(engine)
@@ -86,8 +90,8 @@ class _Session(Watcher):
         return events
 
     def settle(self) -> None:
-        """Makes the session reusable after a call, which may have been interrupted at any point, for example by Ctrl-C. Safe to call again if it is
-        interrupted itself."""
+        """Makes the session reusable after a call, which may have been interrupted at any point, for example by Ctrl-C.
+        Safe to call again if it is interrupted itself."""
         engine, op = self.engine, self.op
         if not engine.steady:  # the engine's state may be inconsistent: replace it, but keep the transaction sessions
             engine.drop()
@@ -143,11 +147,10 @@ class WakeableSession(_Session):
 
 
 def _move(source: list[_Session | None], to: list[_Session | None]) -> bool:
-    """Moves the last item of `source` to `to`, and returns false if there is none. It is a single C call, so neither a signal handler nor another thread can
-    see the item in both lists or in neither."""
+    """Moves the last item of `source` to `to`, and returns false if there is none. It is a single C call, so neither a
+    signal handler nor another thread can see the item in both lists or in neither."""
     try:
         to.extend(map(list.pop, (source,)))
     except IndexError:
         return False
     return True
-

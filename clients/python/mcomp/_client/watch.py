@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Watch class of the blocking interface."""
+
 from __future__ import annotations
 
 import math
@@ -22,9 +23,10 @@ if TYPE_CHECKING:
 class Watch:
     """An iterator over each :class:`Change` of a range. Created by :meth:`Grid.watch`.
 
-    It first reports the start of the watch for each part of the range (up to 4 MiB on one node). Changes less than 200 ms apart may be merged, and one that
-    is undone within that time may be missed. An unresponsive node is also reported, and the watch resumes when it responds again. Permanent errors such as
-    :class:`PermissionDenied` are raised, and the next call retries.
+    It first reports the start of the watch for each part of the range (up to 4 MiB on one node). Changes less than 200
+    ms apart may be merged, and one that is undone within that time may be missed. An unresponsive node is also
+    reported, and the watch resumes when it responds again. Permanent errors such as :class:`PermissionDenied` are
+    raised, and the next call retries.
 
     A watch has its own connections. Only one thread may use it at a time, but any thread may :meth:`close` it.
     """
@@ -64,7 +66,8 @@ class Watch:
         return bytes(self._watched.bytes)
 
     def next(self, *, timeout: Duration = math.inf) -> Change:
-        """Return the next change. Raises :class:`TimedOut` if there is none within ``timeout`` seconds, or :class:`Closed`."""
+        """Return the next change. Raises :class:`TimedOut` if there is none within
+        ``timeout`` seconds, or :class:`Closed`."""
         timeout = to_seconds(timeout)
         if not timeout >= 0:
             raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
@@ -115,7 +118,8 @@ class Watch:
         return event
 
     def close(self) -> None:
-        """Close the watch. Iteration stops and :meth:`next` raises :class:`Closed`, even in a thread that is already waiting."""
+        """Close the watch. Iteration stops and :meth:`next` raises :class:`Closed`, even in a thread that is already
+        waiting."""
         self._closed = True
         self._end()
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Workers of the blocking interface. See _structures/workers.py."""
+
 from __future__ import annotations
 
 import contextlib
@@ -28,7 +29,9 @@ if TYPE_CHECKING:
     from .._conn.ops import Op
     from .._data.calls import Call
 
-POLL_S = 0.2  # longest poll, after which the loop notices a closed grid, a failed JobWait that is due again, or a signal that came just before the poll
+# longest poll, after which the loop notices a closed grid, a failed JobWait that is due again, or a signal that came
+# just before the poll
+POLL_S = 0.2
 _sessions: weakref.WeakSet[WakeableSession] = weakref.WeakSet()  # of all loops
 
 
@@ -77,7 +80,8 @@ class _Watch:
 
 
 class _Loop(BaseLoop):
-    """Drives a session of its own, so that another thread can wake it, and so that JobWaits stay in flight while a job runs."""
+    """Drives a session of its own, so that another thread can wake it, and so that JobWaits stay in flight while a job
+    runs."""
 
     def __init__(self, worker: BaseWorker) -> None:
         super().__init__(worker)
@@ -128,10 +132,19 @@ class _Loop(BaseLoop):
         return None
 
     def _take(self, source: Source) -> Job | None:
-        wait, timeout = (source.waiting.request_seconds(), self.grid._options.timeout) if len(self.sources) == 1 else (0, source.timeout)
+        wait, timeout = (
+            (source.waiting.request_seconds(), self.grid._options.timeout)
+            if len(self.sources) == 1
+            else (0, source.timeout)
+        )
         lease = self.lease = Lease(source.steps)
         try:
-            found = regions.run(source.steps.take(wait), lambda call, left: self._run(lease.track(call), left), wait + timeout, for_all=True)
+            found = regions.run(
+                source.steps.take(wait),
+                lambda call, left: self._run(lease.track(call), left),
+                wait + timeout,
+                for_all=True,
+            )
         except Error as error:
             end = time.monotonic() + self.take_failed(source, error)
             while time.monotonic() < end:
@@ -190,7 +203,8 @@ class _Loop(BaseLoop):
     def close(self) -> None:
         """Returns a job that the application has not got, and closes the connections."""
         try:
-            flush_leases(self.abandon_take())  # first, because the node keeps a take's result only while its session is open
+            # first, because the node keeps a take's result only while its session is open
+            flush_leases(self.abandon_take())
         finally:
             if not self.session.engine.steady:
                 self.session.engine.drop()
@@ -198,10 +212,12 @@ class _Loop(BaseLoop):
 
 
 class Worker(BaseWorker):
-    """Takes jobs from one or more queues until it is stopped. Created by :meth:`mcomp.Grid.worker`. Several threads may use it at once."""
+    """Takes jobs from one or more queues until it is stopped. Created by :meth:`mcomp.Grid.worker`. Several threads may
+    use it at once."""
 
     def __iter__(self) -> Generator[Job, None, None]:
-        """Yield jobs until the worker is stopped. Waits for each one, even while nodes are down. In a child forked during a job, the iteration ends."""
+        """Yield jobs until the worker is stopped. Waits for each one, even while nodes are down. In a child forked
+        during a job, the iteration ends."""
         loop = _Loop(self)
         try:
             shutdown.add_loop(loop)
@@ -241,10 +257,11 @@ class WorkerMixin:
                 with job:
                     send(job.data)
 
-        After :meth:`Worker.stop`, SIGTERM or SIGINT it takes no more jobs, and the loop ends. A job that is still running ``grace`` seconds later, or at a
-        second signal, goes back to its queue without using an attempt. In the main thread, its ``with`` block is interrupted first.
+        After :meth:`Worker.stop`, SIGTERM or SIGINT it takes no more jobs, and the loop ends. A job that is still
+        running ``grace`` seconds later, or at a second signal, goes back to its queue without using an attempt. In the
+        main thread, its ``with`` block is interrupted first.
 
-        Signals are handled while a worker runs in the main thread, and then stop the workers of all threads. Handlers that the program has installed
-        are still called; if one calls sys.exit(), that takes effect when the loop ends.
+        Signals are handled while a worker runs in the main thread, and then stop the workers of all threads. Handlers
+        that the program has installed are still called; if one calls sys.exit(), that takes effect when the loop ends.
         """
         return Worker(self, queues, Queue, grace)

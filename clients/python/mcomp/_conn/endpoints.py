@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The addresses of each node's server processes. All engines of a grid share this state."""
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -30,7 +31,8 @@ class ServerAddress:
 
 
 class NodeAddresses:
-    """The server processes of one node. A replicated node has two: either may be the primary, and the backup refuses requests."""
+    """The server processes of one node. A replicated node has two: either may be the primary, and the backup refuses
+    requests."""
 
     def __init__(self, config: Config, node: int) -> None:
         self.set_addresses(config._listed[node].address, config._listed[node].second_address)
@@ -41,8 +43,9 @@ class NodeAddresses:
         self.serving = self.all[0]  # the presumed primary
 
     def cached_lookup(self, place: ServerAddress) -> Sequence[tuple[Any, ...]]:
-        """Returns the cached DNS result, or an empty sequence if the name must be resolved again. Replicated nodes use the cache unless both processes are
-        unreachable, because the name server may have failed together with one of them."""
+        """Returns the cached DNS result, or an empty sequence if the name must be resolved again. Replicated nodes use
+        the cache unless both processes are unreachable, because the name server may have failed together with one of
+        them."""
         return () if len(self.all) == 1 or all(one.is_unreachable for one in self.all) else place.found
 
 

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Failover detection. A replicated node has two server processes, and the probe finds out when the other one has become the primary."""
+"""Failover detection. A replicated node has two server processes, and the probe finds out when the other one has become
+the primary."""
+
 from __future__ import annotations
 
 import math
@@ -12,15 +14,17 @@ if TYPE_CHECKING:
 
 PING_AFTER_S = 0.4  # ping the node after this long without a response; after as long again, try the other process
 HEAD_START_S = 0.1  # when connecting, the last known primary gets this much time before the other process is tried
-RETRY_S, SLOW_RETRY_S = 0.1, 1.0  # pause between probes; the longer one applies after BACK_OFF_AFTER_S, to limit the load from many clients
+# pause between probes; the longer one applies after BACK_OFF_AFTER_S, to limit the load from many clients
+RETRY_S, SLOW_RETRY_S = 0.1, 1.0
 BACK_OFF_AFTER_S = 10.0
 CONNECT_STEP_S = 0.5  # connect timeout, multiplied by the attempt number, so that a lost packet does not cost seconds
 IDLE, MONITORING, PINGED, PROBING = range(4)
 
 
 class FailoverProbe(Connection):
-    """Monitors a node's main connection while requests are pending. If they get no response, or are only refused, the probe keeps connecting to the other
-    process until one of the two serves. At most one process is the primary, so earlier responses from the other no longer matter."""
+    """Monitors a node's main connection while requests are pending. If they get no response, or are only refused, the
+    probe keeps connecting to the other process until one of the two serves. At most one process is the primary, so
+    earlier responses from the other no longer matter."""
 
     def __init__(self, main: Connection, place: ServerAddress) -> None:
         super().__init__(main.engine, main.node)
@@ -92,7 +96,8 @@ class FailoverProbe(Connection):
     def _probe(self) -> None:
         main = self.main
         is_serving = main.state == READY and main.touched > self.since and not main.refusals
-        if not is_serving and (main.under_way or main.head() is not None):  # keep probing only while a request needs the node
+        # keep probing only while a request needs the node
+        if not is_serving and (main.under_way or main.head() is not None):
             self.tries += 1
             self.attempts = 1  # suppresses hook notifications, which only the main connection's first attempt triggers
             self._connect()

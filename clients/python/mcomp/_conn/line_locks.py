@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Client-side FIFO locks that serialize the transactions of one grid object on the same 64-byte lines.
 
-A node aborts a transaction that runs into another's locks instead of making it wait. Without this queue, hundreds of transactions on a few hot words would
-keep aborting each other. Conflicts with other processes remain, and are retried.
+A node aborts a transaction that runs into another's locks instead of making it wait. Without this queue, hundreds of
+transactions on a few hot words would keep aborting each other. Conflicts with other processes remain, and are retried.
 
 The locks are only an optimization, so one that is held for too long is ignored.
 """
+
 from __future__ import annotations
 
 import threading
@@ -19,12 +20,13 @@ if TYPE_CHECKING:
 
 LINE_BITS = 6  # nodes lock 64-byte lines
 LINES_MAX = 32  # for a long range, lock only this many lines at each end
-HOLD_MAX_S = 1.0  # ignore a holder after this long, so that an unresponsive node does not block transactions on other nodes
+# ignore a holder after this long, so that an unresponsive node does not block transactions on other nodes
+HOLD_MAX_S = 1.0
 
 
 class LineLockRequest:
-    """The line locks that one transaction requests: exclusive on lines that it changes, shared on those that it only reads. `on_grant` is called, in any
-    thread, when the request is granted after a wait."""
+    """The line locks that one transaction requests: exclusive on lines that it changes, shared on those that it only
+    reads. `on_grant` is called, in any thread, when the request is granted after a wait."""
 
     __slots__ = ("on_grant", "lines", "granted", "since", "over")
 
@@ -35,7 +37,11 @@ class LineLockRequest:
         self.over = False
         for address, length, exclusive in plan.ranges():
             first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS
-            lines = range(first, last + 1) if last - first < 2 * LINES_MAX else (*range(first, first + LINES_MAX), *range(last - LINES_MAX + 1, last + 1))
+            lines = (
+                range(first, last + 1)
+                if last - first < 2 * LINES_MAX
+                else (*range(first, first + LINES_MAX), *range(last - LINES_MAX + 1, last + 1))
+            )
             for line in lines:
                 self.lines[line] = exclusive or self.lines.get(line, False)
 
@@ -65,13 +71,18 @@ class LineLocks:
             for other in self._lines.get(line, ()):
                 if other is request:
                     break
-                if (exclusive or other.lines[line]) and not other.over and not (other.granted and now > other.since + HOLD_MAX_S):
+                if (
+                    (exclusive or other.lines[line])
+                    and not other.over
+                    and not (other.granted and now > other.since + HOLD_MAX_S)
+                ):
                     return False
         request.granted, request.since = True, now
         return True
 
     def leave(self, request: LineLockRequest) -> None:
-        """Releases or cancels the request, and grants those that it blocked. Safe to call again after an interruption."""
+        """Releases or cancels the request, and grants those that it blocked. Safe to call again after an
+        interruption."""
         request.over = True
         with self._lock:
             for line in request.lines:

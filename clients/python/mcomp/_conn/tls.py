@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""TLS 1.3 with mutual authentication, for secured grids. :class:`Identity` holds the client's certificate and trusted CA, and :class:`SecureSocket` encrypts
-a connection. Imported only for a secured grid."""
+"""TLS 1.3 with mutual authentication, for secured grids. :class:`Identity` holds the client's certificate and trusted
+CA, and :class:`SecureSocket` encrypts a connection. Imported only for a secured grid."""
+
 from __future__ import annotations
 
 import calendar
@@ -29,13 +30,19 @@ REMEDY = "make one with 'mcomp cert user NAME'"
 TIME_FORMAT = "%Y-%m-%d %H:%M UTC"
 _TIME = rb"(?:\x17\x0d([0-9]{12})Z|\x18\x0f([0-9]{14})Z)"
 _VALIDITY = re.compile(_TIME + _TIME)  # matches notBefore and notAfter in DER
-_URI = re.compile(rb"\x86(?:\x81([\x80-\xff])|([\x08-\x7f]))mcomp://", re.DOTALL)  # matches the start of an mcomp:// URI in DER, and captures its length
+# matches the start of an mcomp:// URI in DER, and captures its length
+_URI = re.compile(rb"\x86(?:\x81([\x80-\xff])|([\x08-\x7f]))mcomp://", re.DOTALL)
 _UNKNOWN_ISSUER = (2, 7, 18, 19, 20, 21)  # X509_V_ERR_… codes for a chain that does not lead to the CA
 _EXPIRED, _NOT_YET_VALID, _INVALID_PURPOSE = 10, 9, 26
 _ALERTS = (  # pairs of (substring of OpenSSL's alert name, reason why a node rejected the client certificate)
-    ("EXPIRED", "it has expired, or one of the two clocks is wrong"), ("UNKNOWN_CA", "it was not issued by this grid's authority"),
-    ("REQUIRED", "none has arrived"), ("REVOKED", "it was revoked"), ("BAD_CERTIFICATE", "it is not valid there: compare the clocks of both machines"),
-    ("CERTIFICATE", "it may not be used for this"), ("ACCESS_DENIED", "it is nobody's whom the node serves"))
+    ("EXPIRED", "it has expired, or one of the two clocks is wrong"),
+    ("UNKNOWN_CA", "it was not issued by this grid's authority"),
+    ("REQUIRED", "none has arrived"),
+    ("REVOKED", "it was revoked"),
+    ("BAD_CERTIFICATE", "it is not valid there: compare the clocks of both machines"),
+    ("CERTIFICATE", "it may not be used for this"),
+    ("ACCESS_DENIED", "it is nobody's whom the node serves"),
+)
 
 
 def _format_utc(seconds: float | None = None) -> str:
@@ -45,13 +52,16 @@ def _format_utc(seconds: float | None = None) -> str:
 
 def _find_uris(der: bytes) -> list[str]:
     """Returns the mcomp:// URIs in a certificate, which identify its owner."""
-    return [der[one.end() - 8:one.end() - 8 + (one[1] or one[2])[0]].decode("ascii", "replace") for one in _URI.finditer(der)]
+    return [
+        der[one.end() - 8 : one.end() - 8 + (one[1] or one[2])[0]].decode("ascii", "replace")
+        for one in _URI.finditer(der)
+    ]
 
 
 def _pem_to_der(path: str, text: bytes) -> bytes:
     begin, end = text.find(b"-----BEGIN CERTIFICATE-----"), text.find(b"-----END CERTIFICATE-----")
     try:
-        return ssl.PEM_cert_to_DER_cert(text[begin:end + 25].decode("ascii"))
+        return ssl.PEM_cert_to_DER_cert(text[begin : end + 25].decode("ascii"))
     except ValueError:
         raise Unauthenticated(f"{path}: no certificate in PEM form: {REMEDY}") from None
 
@@ -66,8 +76,8 @@ def read_grid_name(cert: File) -> str:
 
 
 class Identity:
-    """The CA certificate, client certificate and key, from explicit paths or the default locations. The files are loaded at once, and reloaded when they
-    change. Raises Unauthenticated."""
+    """The CA certificate, client certificate and key, from explicit paths or the default locations. The files are
+    loaded at once, and reloaded when they change. Raises Unauthenticated."""
 
     def __init__(self, config: Config, ca: File, cert: File, key: File) -> None:
         self.grid = config.grid
@@ -92,8 +102,8 @@ class Identity:
         return {**vars(self), "_versions": None, "_context": None}
 
     def context(self) -> ssl.SSLContext:
-        """Returns the SSL context, reloaded if the files have changed. If the new files are unusable, for example half written, returns the old context as
-        long as its certificate is valid."""
+        """Returns the SSL context, reloaded if the files have changed. If the new files are unusable, for example half
+        written, returns the old context as long as its certificate is valid."""
         versions = [_file_version(path) for path in (self.ca, self.cert, self.key)]
         if self._context is None or versions != self._versions:
             try:
@@ -131,38 +141,54 @@ class Identity:
             raise Unauthenticated(f"{self.cert}: no certificate in PEM form: {REMEDY}") from None
         not_after = self._check_client_certificate(cert)
         try:
-            context.load_cert_chain(self.cert, self.key, lambda: b"")  # the callback prevents a passphrase prompt on the terminal
+            # the callback prevents a passphrase prompt on the terminal
+            context.load_cert_chain(self.cert, self.key, lambda: b"")
         except ssl.SSLError as error:
             if error.reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
-                raise Unauthenticated(f"{self.key}: this key belongs to another certificate: copy the two files that were made together") from None
-            raise Unauthenticated(f"{self.key}: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with "
-                                  "'openssl pkey'") from None
+                raise Unauthenticated(
+                    f"{self.key}: this key belongs to another certificate: copy the two files that were made together"
+                ) from None
+            raise Unauthenticated(
+                f"{self.key}: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with "
+                "'openssl pkey'"
+            ) from None
         return context, not_after
 
     def _check_client_certificate(self, text: bytes) -> int:
-        """Rejects a client certificate that a node would refuse, with an error that names the file. Returns its expiry time."""
+        """Rejects a client certificate that a node would refuse, with an error that names the file. Returns its expiry
+        time."""
         der = _pem_to_der(self.cert, text)
         validity = _VALIDITY.search(der)
         not_before, expiry = (_parse_time(one) for one in validity.groups() if one) if validity else (0, 1 << 40)
         if time.time() < not_before:
-            raise Unauthenticated(f"{self.cert}: it is not valid before {_format_utc(not_before)}, and the clock of this machine says {_format_utc()}: "
-                                  "set the clock that is wrong")
+            raise Unauthenticated(
+                f"{self.cert}: it is not valid before {_format_utc(not_before)}, and the clock of this machine says {_format_utc()}: "
+                "set the clock that is wrong"
+            )
         if time.time() > expiry:
-            raise Unauthenticated(f"{self.cert}: it expired at {_format_utc(expiry)}, and the clock of this machine says {_format_utc()}: {REMEDY}, "
-                                  "unless the clock is wrong")
+            raise Unauthenticated(
+                f"{self.cert}: it expired at {_format_utc(expiry)}, and the clock of this machine says {_format_utc()}: {REMEDY}, "
+                "unless the clock is wrong"
+            )
         uris = _find_uris(der)
         if len(uris) != 1 or not uris[0].startswith(f"mcomp://{self.grid}/"):
-            raise Unauthenticated(f"{self.cert}: it is for {' and '.join(uris) or 'something other than mcomp'}, and this is grid \"{self.grid}\": {REMEDY} "
-                                  "for this grid")
+            raise Unauthenticated(
+                f'{self.cert}: it is for {" and ".join(uris) or "something other than mcomp"}, and this is grid "{self.grid}": {REMEDY} '
+                "for this grid"
+            )
         return expiry
 
     def check_node(self, names: Iterable[tuple[str, str]], node: int) -> None:
         """Raises Untrusted unless the verified certificate with these subject alternative names belongs to `node`."""
         expected = f"mcomp://{self.grid}/node/{node}"
         uris = [name for kind, name in names if kind == "URI" and name.startswith("mcomp://")]
-        if uris != [expected] and not (self.any_node and len(uris) == 1 and uris[0].startswith(f"mcomp://{self.grid}/node/")):
-            raise Untrusted(f"the certificate of {' and '.join(uris) or 'something other than mcomp'} answers there, not that of {expected}: compare the "
-                            f"addresses in mcomp.cfg with the nodes' certificates, which 'mcomp cert node {node}' makes")
+        if uris != [expected] and not (
+            self.any_node and len(uris) == 1 and uris[0].startswith(f"mcomp://{self.grid}/node/")
+        ):
+            raise Untrusted(
+                f"the certificate of {' and '.join(uris) or 'something other than mcomp'} answers there, not that of {expected}: compare the "
+                f"addresses in mcomp.cfg with the nodes' certificates, which 'mcomp cert node {node}' makes"
+            )
 
     def explain(self, error: ssl.SSLError, node: int) -> str:
         """Translates an OpenSSL error into a message for the user."""
@@ -173,8 +199,10 @@ class Identity:
             if error.verify_code == _NOT_YET_VALID:
                 return f"the certificate of node {node} is not valid yet, and the clock of this machine says {_format_utc()}: set the clock that is wrong"
             if error.verify_code in _UNKNOWN_ISSUER:
-                return f"its certificate was not issued by the authority of grid \"{self.grid}\": {remedy} where that authority's key is, and see that " \
-                       f"{self.ca} is the same file as there"
+                return (
+                    f'its certificate was not issued by the authority of grid "{self.grid}": {remedy} where that authority\'s key is, and see that '
+                    f"{self.ca} is the same file as there"
+                )
             if error.verify_code == _INVALID_PURPOSE:
                 return f"its certificate may not be used by a node: its extended key usage must have serverAuth, or be absent: {remedy}"
             return f"its certificate is refused: {error.verify_message}"
@@ -210,8 +238,8 @@ def _parse_time(text: bytes) -> int:
 
 
 class SecureSocket(Socket):
-    """A non-blocking socket that uses TLS after :meth:`begin`. It overrides only the methods that connections use. A short read leaves no decryptable data
-    buffered, so the caller can safely wait for the socket to become readable."""
+    """A non-blocking socket that uses TLS after :meth:`begin`. It overrides only the methods that connections use. A
+    short read leaves no decryptable data buffered, so the caller can safely wait for the socket to become readable."""
 
     identity: Identity
     _tls: ssl.SSLObject
@@ -229,8 +257,8 @@ class SecureSocket(Socket):
         self._tls = self.identity.context().wrap_bio(self._incoming, self._outgoing)
 
     def continue_handshake(self) -> bool:
-        """Continues the handshake. Returns true once the node is verified; the last handshake message then goes out with the next send. Raises OSError,
-        including Untrusted."""
+        """Continues the handshake. Returns true once the node is verified; the last handshake message then goes out
+        with the next send. Raises OSError, including Untrusted."""
         while True:
             try:
                 self._tls.do_handshake()
@@ -258,7 +286,7 @@ class SecureSocket(Socket):
         while self._unsent or self._outgoing.pending:
             unsent = self._unsent or memoryview(self._outgoing.read())
             try:
-                self._unsent = unsent[super().send(unsent):]
+                self._unsent = unsent[super().send(unsent) :]
             except (BlockingIOError, InterruptedError):
                 self._unsent = unsent
                 return False
@@ -274,8 +302,8 @@ class SecureSocket(Socket):
         return len(data)
 
     def sendmsg(self, buffers: Iterable[Any], *_: Any) -> int:
-        """Returns the number of bytes accepted, some of which may stay buffered until flush(). The other bytes never reach the node, even if the connection
-        breaks."""
+        """Returns the number of bytes accepted, some of which may stay buffered until flush(). The other bytes never
+        reach the node, even if the connection breaks."""
         if self._unsent and not self.flush():
             return 0
         accepted = 0
@@ -289,7 +317,7 @@ class SecureSocket(Socket):
                 accepted += self._encrypt(b"".join(short))
                 short = []
                 for at in range(0, len(buffer), CHUNK_BYTES):
-                    accepted += self._encrypt(memoryview(buffer)[at:at + CHUNK_BYTES])
+                    accepted += self._encrypt(memoryview(buffer)[at : at + CHUNK_BYTES])
                     if self._outgoing.pending >= CHUNK_BYTES and not self.flush():
                         return accepted
             accepted += self._encrypt(b"".join(short))
@@ -323,8 +351,8 @@ class SecureSocket(Socket):
     # ---- receiving ----
 
     def _read_ciphertext(self) -> bool:
-        """Reads ciphertext from the socket. Returns false if there is none for now. Raises OSError, or ConnectionAbortedError if the node has closed the
-        connection."""
+        """Reads ciphertext from the socket. Returns false if there is none for now. Raises OSError, or
+        ConnectionAbortedError if the node has closed the connection."""
         self._receives += 1
         if self._receives > RECEIVES_MAX:
             self._receives = 0
@@ -337,7 +365,9 @@ class SecureSocket(Socket):
         if not count:
             raise ConnectionAbortedError("the node closed it")
         if not self._has_received and self._ciphertext[0] not in RECORD_TYPES:
-            raise Untrusted("it answers without TLS, and this grid is secured: its mcomp.cfg has no section security, or something else listens there")
+            raise Untrusted(
+                "it answers without TLS, and this grid is secured: its mcomp.cfg has no section security, or something else listens there"
+            )
         self._has_received = True
         self._incoming.write(self._ciphertext[:count])
         if count == len(self._ciphertext) < RECEIVE_BYTES_MAX:

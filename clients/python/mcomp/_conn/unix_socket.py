@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Switches a connection to the Unix socket of a server on the same machine, which uses less CPU than TCP."""
+
 from __future__ import annotations
 
 import os
@@ -19,9 +20,10 @@ def is_enabled() -> bool:
 
 
 def connect(tcp: socket.socket, hello: Any) -> Socket | None:
-    """Connects to the Unix socket named in `hello`, the Hello response received on `tcp`. Returns None if the socket is not on this machine or must not be
-    used."""
-    if sys.platform != "linux" or tcp.getsockname()[1] != hello.client_port or not is_enabled():  # a different port means a proxy, which must not be bypassed
+    """Connects to the Unix socket named in `hello`, the Hello response received on `tcp`. Returns None if the socket is
+    not on this machine or must not be used."""
+    # a different port means a proxy, which must not be bypassed
+    if sys.platform != "linux" or tcp.getsockname()[1] != hello.client_port or not is_enabled():
         return None
     sock = Socket(socket.AF_UNIX, socket.SOCK_STREAM)
     sock.setblocking(False)

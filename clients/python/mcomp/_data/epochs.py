@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/internals/regions.md for the rules and why
-they suffice."""
+"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in
+docs/internals/regions.md for the rules and why they suffice."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -41,7 +42,8 @@ def _cached_epochs(region: RegionBase, extents: Ranges) -> Epochs | None:
             if epoch != options.region_epochs.get(node):
                 return None
             address = (node + 1) * size
-        info = region.info  # read the length after the epochs, because validation stores a reduced length before it stores them
+        # read the length after the epochs, because validation stores a reduced length before it stores them
+        info = region.info
         if end > info.address + info.length:
             return None
     return epochs
@@ -53,11 +55,13 @@ def are_stale(region: RegionBase, epochs: Epochs) -> bool:
 
 
 def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
-    """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns those epochs. Raises NotFound, or
-    OutOfRange if a restored snapshot made the region shorter."""
+    """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns
+    those epochs. Raises NotFound, or OutOfRange if a restored snapshot made the region shorter."""
     epochs = _cached_epochs(region, extents)
     if epochs is None:
-        epochs = yield from _reload_entry(region, {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)})
+        epochs = yield from _reload_entry(
+            region, {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)}
+        )
         for address, length in extents:
             region.address(address - region.info.address, length)
     return epochs
@@ -70,7 +74,9 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
             yield status(config, node)  # the handshake reports the node's epoch
     current = {node: known[node] for node in nodes}
     top = config.size - PAGE_BYTES
-    header, data = yield read_and_write(config, [(top, HEADER.size), (top - (info.place + 1) * ENTRY_BYTES, ENTRY_BYTES)], ())
+    header, data = yield read_and_write(
+        config, [(top, HEADER.size), (top - (info.place + 1) * ENTRY_BYTES, ENTRY_BYTES)], ()
+    )
     entry = None
     try:
         directory = Directory(config.size, config.segment_size, header)
@@ -83,9 +89,12 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
         except NotFound:
             names = []
         if info.name not in names:
-            yield from check_visible(region.grid._options, info.name)  # the directory also hides a region once the user's pattern is removed
-        raise NotFound(f"region {info.name} was dropped, or an older snapshot was restored" +
-                       ("; there is another region of that name: open it" if info.name in names else ""))
+            # the directory also hides a region once the user's pattern is removed
+            yield from check_visible(region.grid._options, info.name)
+        raise NotFound(
+            f"region {info.name} was dropped, or an older snapshot was restored"
+            + ("; there is another region of that name: open it" if info.name in names else "")
+        )
     if entry.info.length < info.length:
         region.info = dataclasses.replace(info, length=entry.info.length, shape=entry.info.shape)
     region.epochs.update(current)
@@ -113,7 +122,8 @@ def transfer(region: RegionBase, extents: Buffers, write: bool) -> Steps[None]:
             yield _transfer_call(region.grid.config, extents, write, epochs)
             return
         except Aborted as error:
-            if error.unknown:  # the write also lost its connection, so its outcome is unknown and it must not be retried
+            # the write also lost its connection, so its outcome is unknown and it must not be retried
+            if error.unknown:
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
                 extents = _clip_buffers(extents, error.not_done)
@@ -132,12 +142,13 @@ def _clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
         for begin, length in ranges:
             first, end = max(address, begin), min(address + len(view), begin + length)
             if first < end:
-                remaining.append((first, view[first - address:end - address]))
+                remaining.append((first, view[first - address : end - address]))
     return remaining
 
 
 def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T]]) -> Steps[T]:
-    """Runs the transaction from build_call(), whose `extents` are in the region. Raises NotFound if the region no longer exists."""
+    """Runs the transaction from build_call(), whose `extents` are in the region. Raises NotFound if the region no
+    longer exists."""
     while True:
         epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
         call = build_call()
@@ -162,7 +173,9 @@ def fetch_add(region: RegionBase, offset: int, delta: int) -> Steps[int]:
 def compare_and_swap(region: RegionBase, offset: int, expected: int, desired: int) -> Steps[Swap]:
     """Compares and swaps a 64-bit word in the region."""
     address = region.address(offset, WORD_BYTES)
-    return execute(region, [(address, WORD_BYTES)], lambda: calls.compare_and_swap(region.grid.config, address, expected, desired))
+    return execute(
+        region, [(address, WORD_BYTES)], lambda: calls.compare_and_swap(region.grid.config, address, expected, desired)
+    )
 
 
 def wait(region: RegionBase, offset: int, expected: Any, timeout: Duration | None) -> Steps[None]:
@@ -177,4 +190,6 @@ def wait(region: RegionBase, offset: int, expected: Any, timeout: Duration | Non
             return
         except Aborted as error:
             if seconds <= WAIT_MAX_S:
-                raise TimedOut(f"the bytes from byte {offset} of region {region.info.name} on are not the expected ones yet: {error}") from None
+                raise TimedOut(
+                    f"the bytes from byte {offset} of region {region.info.name} on are not the expected ones yet: {error}"
+                ) from None

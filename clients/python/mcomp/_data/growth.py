@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Learns of nodes that were added to the grid after the configuration was written."""
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
@@ -16,11 +17,15 @@ if TYPE_CHECKING:
 
 def _parse_node(added: Any) -> NodeConfig:
     """Converts an AddedNode message. Raises ValueError."""
-    return NodeConfig(parse_endpoint(added.address), *(parse_endpoint(getattr(added, key)) if getattr(added, key) else None for key in NODE_KEYS[1:]))
+    return NodeConfig(
+        parse_endpoint(added.address),
+        *(parse_endpoint(getattr(added, key)) if getattr(added, key) else None for key in NODE_KEYS[1:]),
+    )
 
 
 class _RefreshOp(PlainOp):
-    """Queries all nodes for the added nodes, and uses the first response. Any will do, since a new node serves only after all others know of it."""
+    """Queries all nodes for the added nodes, and uses the first response. Any will do, since a new node serves only
+    after all others know of it."""
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)

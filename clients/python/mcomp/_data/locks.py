@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The public lock types, and the lookup of a lock's address by name."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 LOCK_BYTES = 64  # size of a lock's region: a full line, so that unrelated transactions do not conflict with it
 NAME_BYTES_MAX = 256
 PENDING, HELD, RELEASED = range(3)
-EXCLUSIVE = 0xffff
+EXCLUSIVE = 0xFFFF
 
 
 class Ticket:
@@ -42,14 +43,29 @@ class Ticket:
     node_state: NodeLockState
     lock: weakref.ref[Lock] | None = None  # the application's handle
 
-    def __init__(self, address: int, shared: bool, wait: bool, name: str | None, lease: float | None, lost: Callable[[Lock], None] | None) -> None:
-        self.address, self.shared, self.wait, self.name, self.lease, self.lost = address, shared, wait, name, lease, lost
+    def __init__(
+        self,
+        address: int,
+        shared: bool,
+        wait: bool,
+        name: str | None,
+        lease: float | None,
+        lost: Callable[[Lock], None] | None,
+    ) -> None:
+        self.address, self.shared, self.wait, self.name, self.lease, self.lost = (
+            address,
+            shared,
+            wait,
+            name,
+            lease,
+            lost,
+        )
         self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
 
 
 class Lock:
-    """A lock acquired by :meth:`Grid.lock`. It is released at the end of its ``with`` block, by :meth:`release`, or when it is garbage collected. If the
-    process dies, the node frees it."""
+    """A lock acquired by :meth:`Grid.lock`. It is released at the end of its ``with`` block, by :meth:`release`, or
+    when it is garbage collected. If the process dies, the node frees it."""
 
     _released = True  # true until __init__ completes, for __del__
 
@@ -80,12 +96,14 @@ class Lock:
 
     @property
     def is_held(self) -> bool:
-        """False if the lock was lost or released, or its lease has expired. True may already be out of date; use :meth:`Transaction.fence` for a guarantee."""
+        """False if the lock was lost or released, or its lease has expired. True may already be out of date; use
+        :meth:`Transaction.fence` for a guarantee."""
         return self._ticket.state == HELD and now() < self._ticket.node_state.end
 
     @property
     def number(self) -> int:
-        """A fencing token that increases whenever the free lock is acquired. External systems can use it to reject a stale holder."""
+        """A fencing token that increases whenever the free lock is acquired. External systems can use it to reject a
+        stale holder."""
         return self._ticket.value >> 16
 
     @property
@@ -117,7 +135,8 @@ class LockHolder:
     name: str  #: the name that the holder gave
     id: int  #: distinguishes holders, and is constant while the lock is held
     held_ms: int  #: time since the lock was acquired, or since the server started if that is later
-    user: str  #: the holder's identity on a secured grid, such as "user ana"; empty if you may not see other users' activity
+    # : the holder's identity on a secured grid, such as "user ana"; empty if you may not see other users' activity
+    user: str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -136,15 +155,23 @@ class LockState:
 def _parse_lock_state(message: Any) -> LockState:
     holders = tuple(LockHolder(one.name, one.id, one.held_ms, one.user) for one in message.holders)
     is_shared = 0 < message.value & EXCLUSIVE < EXCLUSIVE
-    return LockState(message.version, message.value >> 16, is_shared, holders, message.total, message.waiting, message.unclaimed)
+    return LockState(
+        message.version, message.value >> 16, is_shared, holders, message.total, message.waiting, message.unclaimed
+    )
 
 
 def query_holders(config: Config, address: int, seen: int, wait: Duration) -> Call[LockState]:
-    """Returns a call that gets the lock's state, after waiting up to `wait` seconds for its version to differ from `seen`."""
+    """Returns a call that gets the lock's state, after waiting up to `wait` seconds for its version to differ from
+    `seen`."""
     node = check_lock(config, address) // config.segment_size
     spec = {"address": address, "seen": seen, "wait_ms": max(0, min(int(to_seconds(wait) * 1000), 60000))}
-    call = Call((), lambda engine, timeout: NodeOp(engine, timeout + spec["wait_ms"] / 1000, node, wire.HOLDERS, spec, lambda _: True).begin(),
-                lambda op: _parse_lock_state(result(op))).named("watch_lock")
+    call = Call(
+        (),
+        lambda engine, timeout: NodeOp(
+            engine, timeout + spec["wait_ms"] / 1000, node, wire.HOLDERS, spec, lambda _: True
+        ).begin(),
+        lambda op: _parse_lock_state(result(op)),
+    ).named("watch_lock")
     call.waits = spec["wait_ms"] > 0
     return call
 
@@ -152,7 +179,9 @@ def query_holders(config: Config, address: int, seen: int, wait: Duration) -> Ca
 def check_options(name: str | None, lease: float | None) -> None:
     """Raises InvalidArgument if the holder name or the lease is out of range."""
     if name is not None and len(name.encode()) > NAME_BYTES_MAX:
-        raise InvalidArgument(f"the name of a lock's holder has {len(name.encode())} bytes; the maximum is {NAME_BYTES_MAX}")
+        raise InvalidArgument(
+            f"the name of a lock's holder has {len(name.encode())} bytes; the maximum is {NAME_BYTES_MAX}"
+        )
     if lease is not None and not 1 <= lease <= 30:
         raise InvalidArgument(f"a lease of {lease} s: it can have 1 to 30")
 
@@ -192,6 +221,8 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
     if not plus and (info.length != LOCK_BYTES or info.dtype):
-        raise InvalidArgument(f"region {name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
-                              f"{wire.WORD_BYTES} bytes")
+        raise InvalidArgument(
+            f"region {name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
+            f"{wire.WORD_BYTES} bytes"
+        )
     return check_lock(config, named.RegionBase(info).address(offset, wire.WORD_BYTES))

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Opens, creates, grows and drops regions as a user of a grid.
 
-With TLS, the directory's node makes each change, because a user with rights by name may not. Without TLS, or if that node is of an earlier release, the
-client changes the directory itself (regions.py).
+With TLS, the directory's node makes each change, because a user with rights by name may not. Without TLS, or if that
+node is of an earlier release, the client changes the directory itself (regions.py).
 """
+
 from __future__ import annotations
 
 import os
@@ -34,11 +35,14 @@ class _RegionOp(NodeOp):
 
 
 def _send(options: Options, kind: int, fields: dict[str, Any]) -> Steps[Any]:
-    """Sends a request to the directory's node, and returns its result. Returns None if the client must do the work itself."""
+    """Sends a request to the directory's node, and returns its result. Returns None if the client must do the work
+    itself."""
     if options.identity is None:
         return None
     node = options.config.nodes - 1
-    call: Call[Any] = Call((), lambda engine, timeout: _RegionOp(engine, timeout, node, kind, fields, lambda _: True).begin(), result)
+    call: Call[Any] = Call(
+        (), lambda engine, timeout: _RegionOp(engine, timeout, node, kind, fields, lambda _: True).begin(), result
+    )
     try:
         found = yield call.named(wire.Request.DESCRIPTOR.fields_by_number[kind].name)
     except Error as error:
@@ -56,7 +60,8 @@ def region_key(info: RegionInfo) -> dict[str, Any]:
 
 
 def look_up(options: Options, name: str) -> Steps[RegionInfo]:
-    """Returns the region with this name. Raises NotFound, or PermissionDenied if the user could not see such a region."""
+    """Returns the region with this name. Raises NotFound, or PermissionDenied if the user could not see such a
+    region."""
     try:
         return (yield from regions.look_up(options.config, name))
     except NotFound as error:
@@ -71,18 +76,30 @@ def check_visible(options: Options, name: str) -> Steps[None]:
 
 
 def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int] | None]:
-    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes, or None if the client must create the region itself."""
+    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes, or None if the client must
+    create the region itself."""
     config = options.config
     # the creation time tells a repeated request from another client's, so its last digits are random
-    created_ns = time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
+    created_ns = (
+        time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
+    )
     found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns})
     if found is None:
         return None
-    directory = Directory(config.size, config.segment_size, regions.HEADER.pack(regions.MAGIC, regions.VERSION, found.directory_slots, 1, 1, 0))
+    directory = Directory(
+        config.size,
+        config.segment_size,
+        regions.HEADER.pack(regions.MAGIC, regions.VERSION, found.directory_slots, 1, 1, 0),
+    )
     is_valid = len(found.entry) == regions.ENTRY_BYTES and found.slot < found.directory_slots
     entry = directory.decode_entry(found.slot, found.entry) if is_valid else None
-    if entry is None or (entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size):
-        raise ProtocolError(f"node {config.nodes - 1} returned an invalid entry for the new region {fields['name']}", node=config.nodes - 1)
+    if entry is None or (
+        entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size
+    ):
+        raise ProtocolError(
+            f"node {config.nodes - 1} returned an invalid entry for the new region {fields['name']}",
+            node=config.nodes - 1,
+        )
     return entry.info, found.expected_bytes
 
 
@@ -92,9 +109,18 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
     if options.identity is None:
         return (yield from regions.create(config, spec, node, exist_ok))
     yield from regions.check_node(config, node)
-    fields = {"name": spec.name, "length": spec.length, "node_plus_one": 0 if node is None else node + 1, "in_place": spec.in_place, "address": spec.address,
-              "alignment": 0 if spec.alignment == regions.default_alignment(spec.length) and not spec.in_place else spec.alignment,
-              "type": spec.dtype or "", "shape": spec.shape}
+    fields = {
+        "name": spec.name,
+        "length": spec.length,
+        "node_plus_one": 0 if node is None else node + 1,
+        "in_place": spec.in_place,
+        "address": spec.address,
+        "alignment": 0
+        if spec.alignment == regions.default_alignment(spec.length) and not spec.in_place
+        else spec.alignment,
+        "type": spec.dtype or "",
+        "shape": spec.shape,
+    }
     while True:
         # looking first needs no right to create
         existing = regions.find_existing((yield from regions.list_regions(config)), spec, True) if exist_ok else None

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Named ranges of the grid. Their directory is stored in the last bytes of the initial nodes; see docs/internals/regions.md.
+"""Named ranges of the grid. Their directory is stored in the last bytes of the initial nodes; see
+docs/internals/regions.md.
 
-Functions that access the grid are generators of calls, so that both the blocking and the asyncio interface can run them.
+Functions that access the grid are generators of calls, so that both the blocking and the asyncio interface can run
+them.
 """
+
 from __future__ import annotations
 
 import contextlib
@@ -17,8 +20,19 @@ from typing import Any, Callable, NamedTuple, TypeVar
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
-from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
-                     ResourceExhausted, Status)
+from ..errors import (
+    AlreadyExists,
+    CompareFailed,
+    DataLoss,
+    Error,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    OutOfRange,
+    PermissionDenied,
+    ResourceExhausted,
+    Status,
+)
 
 T = TypeVar("T")
 Steps = Generator[Call[Any], Any, T]
@@ -27,15 +41,18 @@ HEADER = struct.Struct("<8sIIQQI4x")
 ENTRY = struct.Struct("<QIIQQQQ24sII64s8QQQ24sII")
 EXTENDED_ADDRESS_AT = 208  # offset of the address in an extended entry
 SLOTS_RESERVED = 16  # slots at the end of a full-size directory that only the servers' migrations use
-PLACEHOLDER, PLACEHOLDER_BYTES = "mcomp/placeholder", 64  # the region that extended entries point to in the fields that older clients read
+# the region that extended entries point to in the fields that older clients read
+PLACEHOLDER, PLACEHOLDER_BYTES = "mcomp/placeholder", 64
 MAGIC, VERSION = b"mcompdir", 1
 IN_USE, DROPPED = 1, 2
 IN_PLACE, ONE_NODE, PROTECTED, EXTENDED, SUSPECT = 1, 2, 4, 8, 16
-DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # name prefixes of the regions of data structures, each on one node
+# name prefixes of the regions of data structures, each on one node
+DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")  # as stored
 STORED_COLON = ".-"  # earlier releases reject a directory with a colon in a name
 PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictionary regions
-LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # a later part of a partitioned dictionary; the first is "dict/NAME"
+# a later part of a partitioned dictionary; the first is "dict/NAME"
+LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")
 TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
 SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
 MAP_CELLS = 1024  # cells per request for the map of written pages
@@ -57,10 +74,13 @@ class RegionInfo:
     in_place: bool = False  #: true if created with ``at``
     one_node: bool = False  #: true if created with ``node``
     place: int = dataclasses.field(default=0, compare=False, repr=False)  #: slot number in the directory
-    _hashes: tuple[int, int] | None = dataclasses.field(default=None, repr=False)  # first and last key hash of a part of a split dictionary
+    # first and last key hash of a part of a split dictionary
+    _hashes: tuple[int, int] | None = dataclasses.field(default=None, repr=False)
     _protected: bool = dataclasses.field(default=False, repr=False)  # older clients may not change the entry
-    _placeholder: int | None = dataclasses.field(default=None, repr=False)  # the placeholder's address if the region is on added nodes
-    _suspect: bool = dataclasses.field(default=False, repr=False)  # a recovery could not verify the entry, so it grants no rights by name
+    # the placeholder's address if the region is on added nodes
+    _placeholder: int | None = dataclasses.field(default=None, repr=False)
+    # a recovery could not verify the entry, so it grants no rights by name
+    _suspect: bool = dataclasses.field(default=False, repr=False)
 
     @property
     def end(self) -> int:
@@ -68,8 +88,14 @@ class RegionInfo:
         return self.address + self.length
 
     def is_same(self, other: RegionInfo) -> bool:
-        """Return true if both describe the same region, even if it has grown. The id is not enough: it may be reused after a restore."""
-        return (self.id, self.name, self.address, self.created_ns) == (other.id, other.name, other.address, other.created_ns)
+        """Return true if both describe the same region, even if it has grown. The id is not enough: it may be reused
+        after a restore."""
+        return (self.id, self.name, self.address, self.created_ns) == (
+            other.id,
+            other.name,
+            other.address,
+            other.created_ns,
+        )
 
 
 class Entry(NamedTuple):
@@ -86,8 +112,21 @@ class Entry(NamedTuple):
         plain, extended = (one.address, one.length, (one.dtype or "").encode(), len(one.shape)), (0, 0, b"", 0)
         if one._placeholder is not None:  # older clients see one byte of the placeholder
             flags, plain, extended = flags | EXTENDED, (one._placeholder, 1, b"", 0), plain
-        return ENTRY.pack(one.id, self.state, flags, *plain[:2], one.alignment, one.created_ns, *plain[2:], extended[3], stored_name(one.name).encode(),
-                          *one.shape, *[0] * (DIMENSIONS_MAX - len(one.shape)), *extended[:3], *one._hashes or (0, 0))
+        return ENTRY.pack(
+            one.id,
+            self.state,
+            flags,
+            *plain[:2],
+            one.alignment,
+            one.created_ns,
+            *plain[2:],
+            extended[3],
+            stored_name(one.name).encode(),
+            *one.shape,
+            *[0] * (DIMENSIONS_MAX - len(one.shape)),
+            *extended[:3],
+            *one._hashes or (0, 0),
+        )
 
 
 def stored_name(name: str) -> str:
@@ -105,8 +144,10 @@ def check_name(name: str) -> str:
     if not isinstance(name, str):
         raise TypeError(f"a region's name is a str, not {type(name).__name__}")
     if not NAME.fullmatch(stored_name(name)):
-        raise InvalidArgument(f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter" +
-                              ("; a colon counts as two" if ":" in name else ""))
+        raise InvalidArgument(
+            f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter"
+            + ("; a colon counts as two" if ":" in name else "")
+        )
     return shown_name(name)
 
 
@@ -131,9 +172,18 @@ class Directory:
         if magic != MAGIC:
             raise NotFound("the grid has no regions yet")
         if version != VERSION:
-            raise FailedPrecondition(f"the grid's region directory has format {version}, and this package knows only format {VERSION}: update it")
-        if not self.places or self.used > self.places or not self.next_id or self.places * ENTRY_BYTES + PAGE_BYTES > segment_size:
-            raise DataLoss("the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid")
+            raise FailedPrecondition(
+                f"the grid's region directory has format {version}, and this package knows only format {VERSION}: update it"
+            )
+        if (
+            not self.places
+            or self.used > self.places
+            or not self.next_id
+            or self.places * ENTRY_BYTES + PAGE_BYTES > segment_size
+        ):
+            raise DataLoss(
+                "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid"
+            )
         self.size, self.segment_size = size, segment_size
         self.total_size = size  # including the added nodes on which regions may be placed
         self.header = header
@@ -147,27 +197,77 @@ class Directory:
 
     def decode(self, data: bytes) -> Directory:
         """Parses the entries from `data`, which holds all slots that were ever used, the highest first."""
-        found = (self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES:][:ENTRY_BYTES]) for place in range(self.used))
+        found = (
+            self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES :][:ENTRY_BYTES])
+            for place in range(self.used)
+        )
         self.entries = sorted((entry for entry in found if entry), key=lambda entry: entry.info.address)
         return self
 
     def decode_entry(self, place: int, data: bytes) -> Entry | None:
         """Parses one slot, and returns None if it is free. Raises DataLoss."""
-        one, state, flags, address, length, alignment, created_ns, dtype, dimensions, extended_dimensions, name, *rest = ENTRY.unpack(data)
+        (
+            one,
+            state,
+            flags,
+            address,
+            length,
+            alignment,
+            created_ns,
+            dtype,
+            dimensions,
+            extended_dimensions,
+            name,
+            *rest,
+        ) = ENTRY.unpack(data)
         if not one and not state:
             return None
         placeholder, is_placed = None, address + length <= self.begin
         if flags & EXTENDED:
             placeholder, (address, length, dtype), dimensions = address, rest[DIMENSIONS_MAX:-2], extended_dimensions
-            is_placed = flags & PROTECTED and placeholder < self.begin and self.size <= address <= NODES_MAX * self.segment_size - length
+            is_placed = (
+                flags & PROTECTED
+                and placeholder < self.begin
+                and self.size <= address <= NODES_MAX * self.segment_size - length
+            )
         hashes = (rest[-2], rest[-1]) if flags & PROTECTED and any(rest[-2:]) else None
         text, kind = (field.rstrip(b"\0").decode("latin-1") for field in (name, dtype))
-        known = tuple(rest[:min(dimensions, DIMENSIONS_MAX)])
-        is_valid = one and state in (IN_USE, DROPPED) and length and is_placed and NAME.fullmatch(text) and (not hashes or hashes[0] < hashes[1])
-        if not is_valid or dimensions > DIMENSIONS_MAX or (length != element_size(kind) * math.prod(known) if kind else dimensions):
+        known = tuple(rest[: min(dimensions, DIMENSIONS_MAX)])
+        is_valid = (
+            one
+            and state in (IN_USE, DROPPED)
+            and length
+            and is_placed
+            and NAME.fullmatch(text)
+            and (not hashes or hashes[0] < hashes[1])
+        )
+        if (
+            not is_valid
+            or dimensions > DIMENSIONS_MAX
+            or (length != element_size(kind) * math.prod(known) if kind else dimensions)
+        ):
             raise DataLoss(f"entry {place} of the region directory is damaged: a program wrote over it")
-        return Entry(place, state, RegionInfo(shown_name(text), address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
-                                              bool(flags & ONE_NODE), place, hashes, bool(flags & PROTECTED), placeholder, bool(flags & SUSPECT)))
+        return Entry(
+            place,
+            state,
+            RegionInfo(
+                shown_name(text),
+                address,
+                length,
+                kind or None,
+                known,
+                one,
+                alignment,
+                created_ns,
+                bool(flags & IN_PLACE),
+                bool(flags & ONE_NODE),
+                place,
+                hashes,
+                bool(flags & PROTECTED),
+                placeholder,
+                bool(flags & SUSPECT),
+            ),
+        )
 
     def regions(self) -> list[RegionInfo]:
         """Returns the regions that have not been dropped."""
@@ -180,6 +280,7 @@ class Directory:
             if entry.state == IN_USE and entry.info.name == name:
                 return entry
         import difflib  # imported lazily, since it is slow to load
+
         near = difflib.get_close_matches(name, [info.name for info in self.regions()], 1)
         raise NotFound(f"there is no region {name!r}" + (f": did you mean {near[0]}?" if near else ""))
 
@@ -190,9 +291,14 @@ class Directory:
         return next((place for place in range(usable) if place not in taken), None)
 
     def limit_at(self, address: int) -> int:
-        """Returns the address up to which a region that starts at `address` may extend. The end of the last added node stays free, because the directory
-        moves there when the data is restored into a grid that starts with all these nodes."""
-        return self.begin if address < self.size else max(self.size, self.total_size - default_directory_pages(self.segment_size) * PAGE_BYTES)
+        """Returns the address up to which a region that starts at `address` may extend. The end of the last added node
+        stays free, because the directory moves there when the data is restored into a grid that starts with all these
+        nodes."""
+        return (
+            self.begin
+            if address < self.size
+            else max(self.size, self.total_size - default_directory_pages(self.segment_size) * PAGE_BYTES)
+        )
 
     def free_bytes(self, node: int) -> int:
         """Returns the number of bytes on a node that are available to regions and belong to none."""
@@ -200,9 +306,11 @@ class Directory:
         end = min(begin + self.segment_size, self.limit_at(begin))
         return end - begin - sum(max(0, min(one.info.end, end) - max(one.info.address, begin)) for one in self.entries)
 
-    def find_space(self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()) -> int | None:
-        """Returns a free address for a new region, or None. Prefers the initial nodes, and then a range on a single node. `used` lists (start, end) ranges
-        that are in use but belong to no region."""
+    def find_space(
+        self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()
+    ) -> int | None:
+        """Returns a free address for a new region, or None. Prefers the initial nodes, and then a range on a single
+        node. `used` lists (start, end) ranges that are in use but belong to no region."""
         taken = sorted([(entry.info.address, entry.info.end) for entry in self.entries] + list(used))
         k = self.segment_size
         ranges = []
@@ -227,54 +335,68 @@ def read_directory(size: int, segment_size: int, read_bytes: Callable[[int, int]
 
 
 def relocate_directory(old: Directory, size: int, segment_size: int) -> list[tuple[int, bytes]]:
-    """Returns the (address, bytes) writes that move the directory to the end of a grid of a different shape, after the old grid's data has been copied to
-    its start."""
+    """Returns the (address, bytes) writes that move the directory to the end of a grid of a different shape, after the
+    old grid's data has been copied to its start."""
     top, places, usual = size - PAGE_BYTES, old.places, default_directory_pages(segment_size)
     if size - usual * PAGE_BYTES >= old.begin:  # a directory of the default size overlaps no region
         places = max(places, (usual - 1) * PAGE_BYTES // ENTRY_BYTES)
     places = min(places, (segment_size - PAGE_BYTES) // ENTRY_BYTES)
     if places < old.used:
-        raise FailedPrecondition(f"the region directory has {old.used} entries, and a node of this grid has space for only {places}")
+        raise FailedPrecondition(
+            f"the region directory has {old.used} entries, and a node of this grid has space for only {places}"
+        )
     if size == old.top + PAGE_BYTES and places == old.places:
         return []
     begin = (top - places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
     data = bytearray(size - begin)
     for entry in old.entries:
         at = top - (entry.place + 1) * ENTRY_BYTES - begin
-        data[at:at + ENTRY_BYTES] = entry.encode()
-    data[top - begin:top - begin + HEADER.size] = HEADER.pack(MAGIC, VERSION, places, old.generation + 1, old.next_id, old.used)
+        data[at : at + ENTRY_BYTES] = entry.encode()
+    data[top - begin : top - begin + HEADER.size] = HEADER.pack(
+        MAGIC, VERSION, places, old.generation + 1, old.next_id, old.used
+    )
     return [(old.begin, bytes(max(0, min(begin, old.top + PAGE_BYTES) - old.begin))), (begin, bytes(data))]
 
 
 # ---- operations on a running grid ----
+
 
 def load(config: Config) -> Steps[Directory]:
     """Reads a consistent copy of the directory. Raises NotFound if there is none."""
     piece = config.max_message // ENTRY_BYTES * ENTRY_BYTES
     try:
         while True:
-            directory = Directory(config.size, config.segment_size, (yield read(config, config.size - PAGE_BYTES, HEADER.size)))
+            directory = Directory(
+                config.size, config.segment_size, (yield read(config, config.size - PAGE_BYTES, HEADER.size))
+            )
             data = b""
             for at in range(directory.address_of(directory.used - 1), directory.top, piece):
                 data += yield read(config, at, min(piece, directory.top - at))
             if (yield read(config, directory.top, HEADER.size)) == directory.header:
                 break
     except PermissionDenied as error:
-        raise PermissionDenied(f"you may not read the region directory, which has the names: {error}", node=error.node) from error
+        raise PermissionDenied(
+            f"you may not read the region directory, which has the names: {error}", node=error.node
+        ) from error
     for entry in directory.decode(data).entries:
         if entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size:
-            raise DataLoss(f"entry {entry.place} of the region directory is damaged: the grid has no node at its address {entry.info.address:#x}")
+            raise DataLoss(
+                f"entry {entry.place} of the region directory is damaged: the grid has no node at its address {entry.info.address:#x}"
+            )
     directory.total_size = config.total_size
     return directory
 
 
 class DirectoryGuard:
-    """Keeps an array that was opened by address from overwriting the directory at the end of the grid. A disk that spans the grid does the same."""
+    """Keeps an array that was opened by address from overwriting the directory at the end of the grid. A disk that
+    spans the grid does the same."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
         self.begin = config.size - default_directory_pages(config.segment_size) * PAGE_BYTES
-        self.is_claimed = False  #: an array has data in the directory's space, so nodes refuse to create a directory. Only a restore can add one
+        # : an array has data in the directory's space, so nodes refuse to create a directory. Only a restore can add
+        # one
+        self.is_claimed = False
         self.is_checked = False  #: the space was checked once; check again only for writes that overlap the directory
 
     def overlaps(self, address: int, length: int) -> bool:
@@ -282,8 +404,8 @@ class DirectoryGuard:
         return address < self.config.size and address + length > self.begin
 
     def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
-        """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes must then be told. Raises
-        FailedPrecondition if the write would overwrite region entries."""
+        """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes
+        must then be told. Raises FailedPrecondition if the write would overwrite region entries."""
         reaches = any(self.overlaps(address, len(data)) for address, data in places)
         if (self.is_claimed or self.is_checked) and not reaches:
             return False
@@ -292,22 +414,35 @@ class DirectoryGuard:
         except NotFound:
             if self.is_claimed:
                 return False
-            self.is_claimed = any(data[at:at + SCAN_BYTES] != ZEROS[:len(data) - at] for _, data in places for at in range(0, len(data), SCAN_BYTES))
+            self.is_claimed = any(
+                data[at : at + SCAN_BYTES] != ZEROS[: len(data) - at]
+                for _, data in places
+                for at in range(0, len(data), SCAN_BYTES)
+            )
             return self.is_claimed  # a write of only zeros may be clearing space for a directory
         except Error:  # the last node may be down, which must not block writes to the others
             self.is_checked = True
             return False
         self.is_checked = True
         if reaches and directory.regions():
-            raise FailedPrecondition(f"the grid has the names of its regions and locks from {self.begin:#x} on, and this would overwrite them: let the array "
-                                     "end there, or create it as a region")
+            raise FailedPrecondition(
+                f"the grid has the names of its regions and locks from {self.begin:#x} on, and this would overwrite them: let the array "
+                "end there, or create it as a region"
+            )
         return False
 
 
 def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
-    """Writes the entries atomically; state 0 frees a slot. Returns false, and changes nothing, if another client has changed the directory."""
-    header = HEADER.pack(MAGIC, VERSION, directory.places, directory.generation + 1, max(directory.next_id, *(entry.info.id + 1 for entry in entries)),
-                         max(directory.used, *(entry.place + 1 for entry in entries)))
+    """Writes the entries atomically; state 0 frees a slot. Returns false, and changes nothing, if another client has
+    changed the directory."""
+    header = HEADER.pack(
+        MAGIC,
+        VERSION,
+        directory.places,
+        directory.generation + 1,
+        max(directory.next_id, *(entry.info.id + 1 for entry in entries)),
+        max(directory.used, *(entry.place + 1 for entry in entries)),
+    )
     items = Items(config).compare(directory.top, directory.header).write(directory.top, header)
     for entry in entries:
         items.write(directory.address_of(entry.place), entry.encode() if entry.state else bytes(ENTRY_BYTES))
@@ -319,7 +454,8 @@ def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
 
 
 def _find_written(config: Config, begin: int, end: int) -> Steps[tuple[int, int]]:
-    """Returns the start and end of the next range that may have been written, which may be empty. All bytes from `begin` to its start are zero."""
+    """Returns the start and end of the next range that may have been written, which may be empty. All bytes from
+    `begin` to its start are zero."""
     if end - begin <= SCAN_BYTES:  # a single read will do
         return begin, end
     page, end = begin // PAGE_BYTES * PAGE_BYTES, min(end, (begin // config.segment_size + 1) * config.segment_size)
@@ -343,7 +479,7 @@ def find_used(config: Config, begin: int, end: int) -> Steps[int]:
         begin, until = yield from _find_written(config, begin, end)
         while begin < until:
             data = yield read(config, begin, min(SCAN_BYTES, until - begin))
-            if data != ZEROS[:len(data)]:
+            if data != ZEROS[: len(data)]:
                 return begin + len(data) - len(data.lstrip(b"\0"))
             begin += len(data)
     return end
@@ -355,7 +491,7 @@ def find_unused(config: Config, begin: int, end: int, length: int) -> Steps[int]
     while begin < end:
         data = yield read(config, begin, min(SCAN_BYTES, end - begin))
         for at in range(0, len(data), PAGE_BYTES):
-            if data[at:at + PAGE_BYTES] != ZEROS[:min(PAGE_BYTES, len(data) - at)]:
+            if data[at : at + PAGE_BYTES] != ZEROS[: min(PAGE_BYTES, len(data) - at)]:
                 found = begin + at + PAGE_BYTES
             elif begin + at + PAGE_BYTES - found >= length // PAGE_BYTES * PAGE_BYTES:
                 return found
@@ -364,8 +500,9 @@ def find_unused(config: Config, begin: int, end: int, length: int) -> Steps[int]
 
 
 def advance_epochs(config: Config, begin: int, end: int) -> Steps[None]:
-    """Starts a new epoch (see epochs.py) on the nodes of a range that changes owner. Call it before checking that a new region's bytes are zero, and after
-    dropping a region. Afterwards, no write through a dropped region can reach the range."""
+    """Starts a new epoch (see epochs.py) on the nodes of a range that changes owner. Call it before checking that a new
+    region's bytes are zero, and after dropping a region. Afterwards, no write through a dropped region can reach the
+    range."""
     for node, _, _ in config.by_node(begin, end - begin):
         try:
             yield new_region_epoch(config, node)
@@ -379,14 +516,18 @@ def create_directory(config: Config) -> Steps[None]:
     pages = default_directory_pages(config.segment_size)
     begin, top = config.size - pages * PAGE_BYTES, config.size - PAGE_BYTES
     if config.segment_size < pages * PAGE_BYTES:
-        raise FailedPrecondition("the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more")
+        raise FailedPrecondition(
+            "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more"
+        )
     used = yield from find_used(config, begin, config.size)
     if used < config.size:
         try:
             yield from load(config)
         except NotFound:
-            raise FailedPrecondition(f"the region directory needs the grid from {begin:#x} on, and the byte at {used:#x} there is not zero: move "
-                                     "what is in use, and overwrite it with zeros") from None
+            raise FailedPrecondition(
+                f"the region directory needs the grid from {begin:#x} on, and the byte at {used:#x} there is not zero: move "
+                "what is in use, and overwrite it with zeros"
+            ) from None
         return
     header = HEADER.pack(MAGIC, VERSION, (pages - 1) * PAGE_BYTES // ENTRY_BYTES, 1, 1, 0)
     try:
@@ -406,7 +547,12 @@ def clear_dropped(config: Config, directory: Directory, only: int | None = None)
         try:
             while (at := (yield from find_used(config, at, end))) < end:
                 length = min(piece, end - at, config.segment_size - at % config.segment_size)
-                yield Items(config).compare(directory.address_of(entry.place), entry.encode()[:ID_BYTES]).write(at, ZEROS[:length])._commit(0)
+                yield (
+                    Items(config)
+                    .compare(directory.address_of(entry.place), entry.encode()[:ID_BYTES])
+                    .write(at, ZEROS[:length])
+                    ._commit(0)
+                )
                 at += length
         except CompareFailed:  # another client has completed the drop
             continue
@@ -417,14 +563,18 @@ def clear_dropped(config: Config, directory: Directory, only: int | None = None)
                 break
 
 
-def _choose_address(directory: Directory, spec: RegionInfo, node: int | None, used: Sequence[tuple[int, int]]) -> int | None:
+def _choose_address(
+    directory: Directory, spec: RegionInfo, node: int | None, used: Sequence[tuple[int, int]]
+) -> int | None:
     """Returns the address for a new region, or None if there is no free space."""
     if not spec.in_place:
         return directory.find_space(spec.length, spec.alignment, node, used)
     taken = [entry for entry in directory.entries if entry.info.address < spec.end and entry.info.end > spec.address]
     if spec.end > directory.limit_at(spec.address):
-        raise OutOfRange(f"a region may extend up to {directory.limit_at(spec.address):#x}: the bytes after that are for the region directory, or beyond "
-                         "the end of the grid")
+        raise OutOfRange(
+            f"a region may extend up to {directory.limit_at(spec.address):#x}: the bytes after that are for the region directory, or beyond "
+            "the end of the grid"
+        )
     if any(entry.state == IN_USE for entry in taken):
         raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
     return None if taken else spec.address
@@ -435,10 +585,17 @@ def _find_placeholder(config: Config, directory: Directory) -> Steps[int | None]
     found = next((info for info in directory.regions() if info.name == PLACEHOLDER), None)
     if found is None:
         with contextlib.suppress(AlreadyExists):
-            yield from create(config, RegionInfo(PLACEHOLDER, 0, PLACEHOLDER_BYTES, one_node=True, _protected=True), config.nodes - 1, False)
+            yield from create(
+                config,
+                RegionInfo(PLACEHOLDER, 0, PLACEHOLDER_BYTES, one_node=True, _protected=True),
+                config.nodes - 1,
+                False,
+            )
         return None
     if not found._protected:
-        raise FailedPrecondition(f"regions on added nodes need the name {PLACEHOLDER}, and a program has taken it: drop that region")
+        raise FailedPrecondition(
+            f"regions on added nodes need the name {PLACEHOLDER}, and a program has taken it: drop that region"
+        )
     return found.address
 
 
@@ -458,24 +615,32 @@ def check_node(config: Config, node: int | None) -> Steps[None]:
 
 
 def find_existing(infos: Sequence[RegionInfo], spec: RegionInfo, exist_ok: bool) -> RegionInfo | None:
-    """Returns the region that has the name of `spec`, or None. Raises AlreadyExists unless `exist_ok` is set and the region matches."""
+    """Returns the region that has the name of `spec`, or None. Raises AlreadyExists unless `exist_ok` is set and the
+    region matches."""
     for info in infos:
         if info.name == spec.name:
             if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
                 return info
-            raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
+            raise AlreadyExists(
+                f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else "")
+            )
     return None
 
 
-def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
-    """Creates a region or, with `exist_ok`, returns a matching one. Raises NotFound if the region `parent` is given and no longer exists."""
+def create(
+    config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, parent: RegionInfo | None = None
+) -> Steps[RegionInfo]:
+    """Creates a region or, with `exist_ok`, returns a matching one. Raises NotFound if the region `parent` is given and
+    no longer exists."""
     used: list[tuple[int, int]] = []
     yield from check_node(config, node)
     if node is None and spec.address >= config.size:
         yield refresh_nodes()
     while True:
         directory = yield from load_or_create(config)
-        if parent is not None and not any(info.is_same(parent) and info._hashes is None for info in directory.regions()):
+        if parent is not None and not any(
+            info.is_same(parent) and info._hashes is None for info in directory.regions()
+        ):
             raise NotFound(f"region {parent.name} was dropped")
         existing = find_existing(directory.regions(), spec, exist_ok)
         if existing is not None:
@@ -485,23 +650,36 @@ def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, p
             if any(entry.state == DROPPED for entry in directory.entries):
                 yield from clear_dropped(config, directory)
             elif place is None:
-                raise ResourceExhausted("the region directory is full: drop one that is not needed, or keep several things in one region")
+                raise ResourceExhausted(
+                    "the region directory is full: drop one that is not needed, or keep several things in one region"
+                )
             elif spec.name == PLACEHOLDER and spec._protected:
-                raise ResourceExhausted(f"added nodes cannot be used until node {node} has {spec.length} free bytes for the region {PLACEHOLDER}: save one of "
-                                        "that node's regions or dictionaries to a file, drop it, create it again on an added node, and load the file")
+                raise ResourceExhausted(
+                    f"added nodes cannot be used until node {node} has {spec.length} free bytes for the region {PLACEHOLDER}: save one of "
+                    "that node's regions or dictionaries to a file, drop it, create it again on an added node, and load the file"
+                )
             elif node is not None or (yield refresh_nodes()) * config.segment_size == directory.total_size:
                 hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
-                raise ResourceExhausted(f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed, or add a node")
+                raise ResourceExhausted(
+                    f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed, or add a node"
+                )
             continue
         info = dataclasses.replace(spec, address=address, id=directory.next_id, created_ns=time.time_ns(), place=place)
         if address >= config.size:
-            info = dataclasses.replace(info, _protected=True, _placeholder=(yield from _find_placeholder(config, directory)))
+            info = dataclasses.replace(
+                info, _protected=True, _placeholder=(yield from _find_placeholder(config, directory))
+            )
             if info._placeholder is None:
                 continue
         yield from advance_epochs(config, address, info.end)
         at = info.end if spec.in_place else (yield from find_used(config, address, info.end))
         if at < info.end:
-            used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.limit_at(address), spec.length))))
+            used.append(
+                (
+                    at // PAGE_BYTES * PAGE_BYTES,
+                    (yield from find_unused(config, at + 1, directory.limit_at(address), spec.length)),
+                )
+            )
         elif (yield from store(config, directory, Entry(place, IN_USE, info))):
             return info
 
@@ -519,10 +697,15 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
             raise FailedPrecondition(f"region {name} stands for the regions on added nodes, and cannot grow")
         row = info.length // info.shape[0] if info.shape else 0 if info.dtype else 1
         if length < info.length or not row or length % row:
-            raise InvalidArgument(f"region {name} has {info.length} bytes and cannot have {length}: only more" + (f", in rows of {row}" if row > 1 else ""))
+            raise InvalidArgument(
+                f"region {name} has {info.length} bytes and cannot have {length}: only more"
+                + (f", in rows of {row}" if row > 1 else "")
+            )
         if info.address >= config.size and info.address + length > directory.limit_at(info.address):
             directory.total_size = (yield refresh_nodes()) * config.segment_size
-        others = [other for other in directory.entries if info.end <= other.info.address < directory.limit_at(info.address)]
+        others = [
+            other for other in directory.entries if info.end <= other.info.address < directory.limit_at(info.address)
+        ]
         limit = others[0].info.address if others else directory.limit_at(info.address)
         border = (info.address // config.segment_size + 1) * config.segment_size
         if info.one_node or (info.end <= border < limit and (yield from holds_structure(config, info))):
@@ -534,8 +717,10 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
             yield from advance_epochs(config, info.end, info.address + length)
             limit = yield from find_used(config, info.end, info.address + length)
         if info.address + length > limit:
-            raise ResourceExhausted(f"region {name} cannot have more than {limit - info.address} bytes where it is, since the bytes after it are in use "
-                                    "or on another node")
+            raise ResourceExhausted(
+                f"region {name} cannot have more than {limit - info.address} bytes where it is, since the bytes after it are in use "
+                "or on another node"
+            )
         info = dataclasses.replace(info, length=length, shape=(length // row, *info.shape[1:]) if info.dtype else ())
         if (yield from store(config, directory, entry._replace(info=info))):
             yield from notify_log_growth(config, info)
@@ -543,15 +728,21 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
 
 
 def holds_structure(config: Config, info: RegionInfo) -> Steps[bool]:
-    """Returns true if the region holds a dictionary, job queue or log. Checks the magic, since applications may use such names too."""
-    if info.dtype or info.length < 5 or not (info.name.startswith((DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX)) or first_part_name(info.name)):
+    """Returns true if the region holds a dictionary, job queue or log. Checks the magic, since applications may use
+    such names too."""
+    if (
+        info.dtype
+        or info.length < 5
+        or not (info.name.startswith((DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX)) or first_part_name(info.name))
+    ):
         return False
     magic: bytes = yield read(config, info.address, 5)
     return magic == b"mcomp"
 
 
 def notify_log_growth(config: Config, info: RegionInfo) -> Steps[None]:
-    """Starts a new epoch after a log's region has grown, which makes clients reopen it. A log is never full, so they would not otherwise notice."""
+    """Starts a new epoch after a log's region has grown, which makes clients reopen it. A log is never full, so they
+    would not otherwise notice."""
     if info.name.startswith(LOG_PREFIX):
         yield from advance_epochs(config, info.address, info.address + 1)
 
@@ -564,7 +755,11 @@ def first_part_name(name: str) -> str | None:
 
 def parent_dictionary(info: RegionInfo) -> str | None:
     """Like first_part_name(), but also checks the region's attributes, since applications may use such names too."""
-    return first_part_name(info.name) if info.one_node and not info.in_place and info.dtype is None and info.alignment >= PART_ALIGNMENT else None
+    return (
+        first_part_name(info.name)
+        if info.one_node and not info.in_place and info.dtype is None and info.alignment >= PART_ALIGNMENT
+        else None
+    )
 
 
 def drop(config: Config, name: str) -> Steps[None]:
@@ -577,8 +772,14 @@ def drop(config: Config, name: str) -> Steps[None]:
             raise FailedPrecondition(f"region {name} is a part of the dictionary in {first_part_name(name)}: drop that")
         if name == PLACEHOLDER and any(entry.info._placeholder is not None for entry in directory.entries):
             raise FailedPrecondition(f"region {name} stands for the regions on added nodes: drop those first")
-        dropped = [entry for entry in by_name.values() if name in (entry.info.name, parent_dictionary(entry.info))] or [directory.find(name)]
-        if (yield from store(config, directory, *(entry._replace(state=0 if entry.info.in_place else DROPPED) for entry in dropped))):
+        dropped = [entry for entry in by_name.values() if name in (entry.info.name, parent_dictionary(entry.info))] or [
+            directory.find(name)
+        ]
+        if (
+            yield from store(
+                config, directory, *(entry._replace(state=0 if entry.info.in_place else DROPPED) for entry in dropped)
+            )
+        ):
             break
     for entry in dropped:
         if entry.info.in_place:
@@ -592,8 +793,16 @@ def default_alignment(length: int) -> int:
     return PAGE_BYTES if length >= PAGE_BYTES else 64
 
 
-def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape: int | Sequence[int] | None, alignment: int | None, node: int | None,
-         at: int | None) -> RegionInfo:
+def region_spec(
+    config: Config,
+    name: str,
+    length: int | None,
+    dtype: Any,
+    shape: int | Sequence[int] | None,
+    alignment: int | None,
+    node: int | None,
+    at: int | None,
+) -> RegionInfo:
     """Validates the arguments of create_region(), and returns them as a RegionInfo. Raises InvalidArgument."""
     name = check_name(name)
     kind: str | None = None
@@ -603,7 +812,9 @@ def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape
         sizes = (shape,) if isinstance(shape, int) else tuple(int(one) for one in shape or ())
         taken = element_size(kind) * math.prod(sizes)
         if len(sizes) > DIMENSIONS_MAX or any(one < 1 for one in sizes) or length not in (None, taken):
-            raise InvalidArgument(f"an array of shape {sizes} takes {taken} bytes; a region has at most {DIMENSIONS_MAX} dimensions, and none of length 0")
+            raise InvalidArgument(
+                f"an array of shape {sizes} takes {taken} bytes; a region has at most {DIMENSIONS_MAX} dimensions, and none of length 0"
+            )
         length = taken
     if not length or length < 0:
         raise InvalidArgument("a region needs a length, or type and shape of an array")
@@ -616,19 +827,28 @@ def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape
         raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     if at is not None and (at < 0 or at % alignment):
         raise InvalidArgument(f"{at} is no address that is a multiple of {alignment}")
-    if at is not None and node is not None and {at // config.segment_size, (at + length - 1) // config.segment_size} != {node}:
+    if (
+        at is not None
+        and node is not None
+        and {at // config.segment_size, (at + length - 1) // config.segment_size} != {node}
+    ):
         raise InvalidArgument(f"the {length} bytes at {at:#x} do not all lie on node {node}")
-    return RegionInfo(name, at or 0, length, kind, sizes, alignment=alignment, in_place=at is not None, one_node=node is not None)
+    return RegionInfo(
+        name, at or 0, length, kind, sizes, alignment=alignment, in_place=at is not None, one_node=node is not None
+    )
 
 
 def _type_string(dtype: Any) -> str:
     """Returns the NumPy type string for a dtype."""
     import numpy as np
+
     if isinstance(dtype, str) and re.search(r"\d{10}", dtype):  # NumPy would truncate the size to 32 bits
         raise InvalidArgument(f"elements of {dtype!r} are too long for an array")
     found = np.dtype(float if dtype is None else dtype)
     if found.names or not element_size(found.str):
-        raise InvalidArgument(f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)")
+        raise InvalidArgument(
+            f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)"
+        )
     return found.str
 
 
@@ -648,10 +868,12 @@ class RegionBase:
         return self.info.length
 
     def address(self, offset: int = 0, length: int = 0) -> int:
-        """Return the grid address of a range in the region, for calls that take addresses. A transaction that uses such addresses should ``fence()`` each
-        region. Raises :class:`OutOfRange`."""
+        """Return the grid address of a range in the region, for calls that take addresses. A transaction that uses such
+        addresses should ``fence()`` each region. Raises :class:`OutOfRange`."""
         if not 0 <= offset <= offset + length <= self.info.length:
-            raise OutOfRange(f"{length} bytes from byte {offset} on are not within region {self.info.name}, which has {self.info.length} bytes")
+            raise OutOfRange(
+                f"{length} bytes from byte {offset} on are not within region {self.info.name}, which has {self.info.length} bytes"
+            )
         return self.info.address + offset
 
     def _length_or_remainder(self, offset: int, length: int | None) -> int:
@@ -660,11 +882,14 @@ class RegionBase:
     @property
     def fences(self) -> tuple[tuple[int, bytes], ...]:
         """The (address, bytes) pairs that stop matching the grid when the region is dropped."""
-        entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
+        entry, at = (
+            Entry(self.info.place, IN_USE, self.info).encode(),
+            self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES,
+        )
         fields = [(0, 24), (40, 8)]  # the entry's id, state, flags and address, and its creation time
         if self.info._placeholder is not None:
             fields.append((EXTENDED_ADDRESS_AT, 8))
-        return tuple((at + offset, entry[offset:offset + length]) for offset, length in fields)
+        return tuple((at + offset, entry[offset : offset + length]) for offset, length in fields)
 
     def _update_info(self, now: RegionInfo) -> None:
         if now.id != self.info.id:
@@ -686,7 +911,9 @@ def list_regions(config: Config) -> Steps[list[RegionInfo]]:
         return []
 
 
-async def run_async(steps: Steps[T], execute: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool) -> T:
+async def run_async(
+    steps: Steps[T], execute: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool
+) -> T:
     """Like run(), for asyncio."""
     end = time.monotonic() + seconds
     try:
@@ -708,7 +935,8 @@ async def run_async(steps: Steps[T], execute: Callable[[Call[Any], float], Await
 
 
 def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
-    """Runs a generator's calls in sequence with execute(). The timeout applies to each call or, if `for_all`, to all together."""
+    """Runs a generator's calls in sequence with execute(). The timeout applies to each call or, if `for_all`, to all
+    together."""
     end = time.monotonic() + seconds
     try:
         call = next(steps)

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The state of a watch, shared by both interfaces.
 
-The range is split into parts of at most 1024 pages on one node, each with one Watch request in flight. The next request, with the page versions seen so far,
-is sent only after the previous response has been fully reported. So nothing queues up, and a lost connection loses no changes.
+The range is split into parts of at most 1024 pages on one node, each with one Watch request in flight. The next
+request, with the page versions seen so far, is sent only after the previous response has been fully reported. So
+nothing queues up, and a lost connection loses no changes.
 """
+
 from __future__ import annotations
 
 import dataclasses
@@ -48,11 +50,15 @@ class Change:
 
     kind: ChangeKind
     node: int
-    address: int  #: for BYTES, the start of the changed run, which may include gaps of up to 8 equal bytes; otherwise the start of the part
+    # : for BYTES, the start of the changed run, which may include gaps of up to 8 equal bytes; otherwise the start of
+    # the part
+    address: int
     length: int
     before: bytes = b""
     after: bytes = b""  #: the new contents, for BYTES and BEGIN
-    writes: int = 0  #: writes to the 4096-byte page since the last poll, or 0 if unknown. If more than 1, intermediate states may be missed
+    # : writes to the 4096-byte page since the last poll, or 0 if unknown. If more than 1, intermediate states may be
+    # missed
+    writes: int = 0
     error: Error | None = None  #: for LOST, the cause
 
 
@@ -77,9 +83,16 @@ class _WatchOp(PlainOp):
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         part = self.part
-        request = wire.Request(id=piece.id, timeout_ms=timeout_ms, region_epoch=part.region.epochs.get(part.node, 1) if part.region else 0)
+        request = wire.Request(
+            id=piece.id, timeout_ms=timeout_ms, region_epoch=part.region.epochs.get(part.node, 1) if part.region else 0
+        )
         watch = request.watch
-        watch.address, watch.length, watch.wait_ms, watch.segment_id = part.address, part.length, NODE_WAIT_MS, part.segment_id
+        watch.address, watch.length, watch.wait_ms, watch.segment_id = (
+            part.address,
+            part.length,
+            NODE_WAIT_MS,
+            part.segment_id,
+        )
         watch.seen.extend(part.seen)
         return [wire.frame(request)]
 
@@ -97,7 +110,8 @@ class _Part:
         self.region = region
         self.node, self.address, self.length = node, address, length
         self.copy = copy  # the part's contents as reported so far
-        self.seen = [0] * ((address + length - 1) // PAGE_BYTES - address // PAGE_BYTES + 1)  # last seen version of each page
+        # last seen version of each page
+        self.seen = [0] * ((address + length - 1) // PAGE_BYTES - address // PAGE_BYTES + 1)
         self.segment_id = 0
         self.received: deque[tuple[int, int, bytes]] = deque()  # (page, version, bytes) received but not yet reported
         self.changes: deque[Change] = deque()  # remaining changes of the page being reported
@@ -153,7 +167,7 @@ class _Part:
             if self.changes:
                 change = self.changes[0]
                 begin = change.address - self.address
-                self.copy[begin:begin + change.length] = change.after
+                self.copy[begin : begin + change.length] = change.after
                 return self.changes.popleft()
             if not self.received:
                 if self.is_started or 0 in self.seen:
@@ -164,7 +178,14 @@ class _Part:
             self.received.popleft()
         kind, self.pending_event = self.pending_event, None
         after = bytes(self.copy) if kind is ChangeKind.BEGIN else b""
-        return Change(kind, self.node, self.address, self.length, after=after, error=self.error if kind is ChangeKind.LOST else None)
+        return Change(
+            kind,
+            self.node,
+            self.address,
+            self.length,
+            after=after,
+            error=self.error if kind is ChangeKind.LOST else None,
+        )
 
     def _diff_page(self, index: int, version: int, data: bytes) -> None:
         """Computes the changes in a received page."""
@@ -172,8 +193,12 @@ class _Part:
         if self.is_started:
             before, writes = bytes(self.copy[page_slice]), version - self.seen[index] if self.seen[index] else 0
             first = self.address + page_slice.start
-            self.changes = deque(Change(ChangeKind.BYTES, self.node, first + begin, end - begin, before[begin:end], data[begin:end], writes)
-                                 for begin, end in find_differences(before, data))
+            self.changes = deque(
+                Change(
+                    ChangeKind.BYTES, self.node, first + begin, end - begin, before[begin:end], data[begin:end], writes
+                )
+                for begin, end in find_differences(before, data)
+            )
         else:
             self.copy[page_slice] = data
         self.seen[index] = version
@@ -185,7 +210,9 @@ class WatchState:
     def __init__(self, config: Config, address: int, length: int, region: RegionBase | None = None) -> None:
         address, length = check_range(config, address, length, "the range")
         if not 0 < length <= WATCH_BYTES_MAX:
-            raise InvalidArgument(f"cannot watch {length} bytes: the length must be at least 1 and at most {WATCH_BYTES_MAX}")
+            raise InvalidArgument(
+                f"cannot watch {length} bytes: the length must be at least 1 and at most {WATCH_BYTES_MAX}"
+            )
         self.bytes = bytearray(length)
         self.wake: Callable[[Op], None] | None = None  # called when a response arrives
         self._next_part = 0  # the part to check first; it rotates so that a busy part cannot starve the others
@@ -195,7 +222,9 @@ class WatchState:
             end = begin + here
             while begin < end:
                 until = min(end, (begin // PAGE_BYTES + PART_PAGES) * PAGE_BYTES)
-                self._parts.append(_Part(node, begin, until - begin, memoryview(self.bytes)[begin - address:until - address], region))
+                self._parts.append(
+                    _Part(node, begin, until - begin, memoryview(self.bytes)[begin - address : until - address], region)
+                )
                 begin = until
 
     def confirm(self) -> Steps[None]:
@@ -213,7 +242,8 @@ class WatchState:
         return self._region is not None and isinstance(error, Aborted)
 
     def next(self, engine: Engine) -> Union[Change, Error, None]:
-        """Returns the next change, or an error to raise. Returns None if all parts have a request in flight; the caller must then drive the engine."""
+        """Returns the next change, or an error to raise. Returns None if all parts have a request in flight; the caller
+        must then drive the engine."""
         for number in range(len(self._parts)):
             part = self._parts[(self._next_part + number) % len(self._parts)]
             if not part.has_request(engine):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The connection to a node's snapshot daemon; docs/reference/protocol.md describes the messages. It always uses asyncio, so blocking callers get a private
-event loop."""
+"""The connection to a node's snapshot daemon; docs/reference/protocol.md describes the messages. It always uses
+asyncio, so blocking callers get a private event loop."""
+
 from __future__ import annotations
 
 import asyncio
@@ -29,7 +30,8 @@ Request, Response = wire.MESSAGES["mcomp.snapshot.v1.Request"], wire.MESSAGES["m
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine to completion. Uses another thread if the caller already has a running event loop, as in a notebook."""
+    """Runs a coroutine to completion. Uses another thread if the caller already has a running event loop, as in a
+    notebook."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -41,6 +43,7 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
         assert task is not None
         running.append((asyncio.get_running_loop(), task))
         return await coroutine
+
     pool = concurrent.futures.ThreadPoolExecutor(1)
     try:
         return pool.submit(asyncio.run, run()).result()
@@ -54,7 +57,8 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 class DaemonConnection:
-    """A connection to a node's snapshot daemon, with one request in flight at a time. Errors name the node and its address."""
+    """A connection to a node's snapshot daemon, with one request in flight at a time. Errors name the node and its
+    address."""
 
     def __init__(self, options: Options, node: int) -> None:
         self.options, self.node = options, node
@@ -89,21 +93,30 @@ class DaemonConnection:
         if isinstance(error, Untrusted):
             return self._error(Status.UNAUTHENTICATED, str(error))
         assert isinstance(error, OSError)
-        return self._error(Status.UNAVAILABLE, (error_text(error.errno) if error.errno else str(error)) or "the connection broke")
+        return self._error(
+            Status.UNAVAILABLE, (error_text(error.errno) if error.errno else str(error)) or "the connection broke"
+        )
 
     async def _connect(self) -> None:
         address, identity = self.address, self.options.identity
         if address is None:
-            raise FailedPrecondition(f"node {self.node} has no snapshot_address in mcomp.cfg: give each node one, as in node {self.node} "
-                                     '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }', node=self.node)
-        self.reader, self.writer = await asyncio.open_connection(address.host, address.port, ssl=identity.context() if identity else None)
+            raise FailedPrecondition(
+                f"node {self.node} has no snapshot_address in mcomp.cfg: give each node one, as in node {self.node} "
+                '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }',
+                node=self.node,
+            )
+        self.reader, self.writer = await asyncio.open_connection(
+            address.host, address.port, ssl=identity.context() if identity else None
+        )
         if identity is not None:
             names: Any = (self.writer.get_extra_info("peercert") or {}).get("subjectAltName", ())
             identity.check_node(names, self.node)
 
-    async def _connect_to_active(self, addresses: tuple[Endpoint, Endpoint], failover_timeout: float, probe_timeout: float) -> None:
-        """Connects to the active daemon, the one next to the node's primary server. If neither is active within `failover_timeout`, stays disconnected and
-        sets the address to a reachable one."""
+    async def _connect_to_active(
+        self, addresses: tuple[Endpoint, Endpoint], failover_timeout: float, probe_timeout: float
+    ) -> None:
+        """Connects to the active daemon, the one next to the node's primary server. If neither is active within
+        `failover_timeout`, stays disconnected and sets the address to a reachable one."""
         end = time.monotonic() + failover_timeout
         while True:
             reachable = []
@@ -157,7 +170,8 @@ class DaemonConnection:
         assert self.reader is not None
         while True:
             try:
-                begin, end = wire.peek_frame(self.data, 0, len(self.data), RESPONSE_BYTES_MAX)  # end is -1 until the length prefix is complete
+                # end is -1 until the length prefix is complete
+                begin, end = wire.peek_frame(self.data, 0, len(self.data), RESPONSE_BYTES_MAX)
                 if 0 < end <= len(self.data):
                     response = wire.parse(Response, bytes(self.data[begin:end]))
                     del self.data[:end]
@@ -166,7 +180,9 @@ class DaemonConnection:
                     continue
                 data = await asyncio.wait_for(self.reader.read(1 << 18), seconds)
             except wire.Malformed:
-                raise self._error(Status.INTERNAL, "another program is listening there: check snapshot_address") from None
+                raise self._error(
+                    Status.INTERNAL, "another program is listening there: check snapshot_address"
+                ) from None
             except (OSError, asyncio.TimeoutError) as error:
                 raise self._convert_error(error) from None
             if not data:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Taking snapshots, and listing and fetching the snapshot files of the nodes."""
+
 from __future__ import annotations
 
 import asyncio
@@ -46,7 +47,8 @@ class SnapshotList(list[SnapshotFile]):
 
     def __init__(self) -> None:
         super().__init__()
-        self.silent: dict[int, Error] = {}  #: the error of each node that did not respond. Files that only those nodes have are missing
+        # : the error of each node that did not respond. Files that only those nodes have are missing
+        self.silent: dict[int, Error] = {}
         #: the earliest time that the journals of all nodes cover, for fetch_snapshot() and restore_snapshot(); None if there is none
         self.past_since: datetime.datetime | None = None
 
@@ -82,12 +84,15 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
         raise Unavailable("no snapshot process is leading at the moment: try again")
     first = next(iter(silent.values()))
     if has_response:
-        raise Unavailable(f"the leader cannot be reached (another node takes over after a while): {first}", node=first.node)
+        raise Unavailable(
+            f"the leader cannot be reached (another node takes over after a while): {first}", node=first.node
+        )
     raise first
 
 
 async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
-    """Has the leader take a snapshot, following redirects. While waiting, checks on a second connection that the leader is alive."""
+    """Has the leader take a snapshot, following redirects. While waiting, checks on a second connection that the leader
+    is alive."""
     seconds, node = _asyncio_timeout(timeout), None
     for redirects in range(REDIRECTS_MAX + 1):
         if node is None:
@@ -101,7 +106,12 @@ async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
                 except TimedOut:
                     await check_conn.call("round_query", "round_status", seconds)
             taken = response.take_snapshot if response.WhichOneof("result") == "take_snapshot" else None
-            if response.status == Status.ABORTED and taken is not None and taken.leader != node and redirects < REDIRECTS_MAX:
+            if (
+                response.status == Status.ABORTED
+                and taken is not None
+                and taken.leader != node
+                and redirects < REDIRECTS_MAX
+            ):
                 node = taken.leader
                 continue
             taken = leader_conn.unwrap_result(response, "take_snapshot")
@@ -116,19 +126,26 @@ def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) ->
     path = os.fspath(path)
     if isinstance(file, datetime.datetime):
         utc = file.astimezone(datetime.timezone.utc)  # a naive datetime is local time
-        name, local_name = f"@{(utc - EPOCH) // datetime.timedelta(microseconds=1) * 1000}", f"{grid}-00000000-{utc:%Y%m%dT%H%M%SZ}.mcsnap"
+        name, local_name = (
+            f"@{(utc - EPOCH) // datetime.timedelta(microseconds=1) * 1000}",
+            f"{grid}-00000000-{utc:%Y%m%dT%H%M%SZ}.mcsnap",
+        )
     else:
         name = local_name = file.name if isinstance(file, SnapshotFile) else file
         if not name or name.startswith("@") or os.path.basename(name) != name:
-            raise InvalidArgument(f"{name!r} is not the name of a snapshot: snapshots() lists them. For an earlier moment, use a datetime")
+            raise InvalidArgument(
+                f"{name!r} is not the name of a snapshot: snapshots() lists them. For an earlier moment, use a datetime"
+            )
     return name, os.path.join(path, local_name) if os.path.isdir(path) else path
 
 
 async def _find_copies(options: Options, name: str, seconds: float | None) -> tuple[list[int], Any]:
     """Returns the nodes that can serve the file, and its header."""
+
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
             return (await conn.call("pull_file", "pull", seconds, name=name, header=True)).header
+
     answers = await _query_all(options, query)
     found = [(node, answer) for node, answer in answers.items() if not isinstance(answer, Error)]
     if found:
@@ -140,13 +157,17 @@ async def _find_copies(options: Options, name: str, seconds: float | None) -> tu
     raise cause
 
 
-async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, address: int, seconds: float | None) -> tuple[int, bool]:
+async def _pull(
+    conn: DaemonConnection, writer: SnapshotWriter, name: str, address: int, seconds: float | None
+) -> tuple[int, bool]:
     """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete.
 
     The address does not advance if the node has to rebuild a past state first, or has rebuilt that of another moment.
     """
     part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
-    if name.startswith("@") and (part.made_percent or (part.HasField("header") and part.header.cut_utc_ns != writer.header.cut_utc_ns)):
+    if name.startswith("@") and (
+        part.made_percent or (part.HasField("header") and part.header.cut_utc_ns != writer.header.cut_utc_ns)
+    ):
         return address, False
     if part.next_offset <= address and not part.complete:
         raise ProtocolError(f"node {conn.node} answered with something other than what was requested", node=conn.node)
@@ -155,7 +176,8 @@ async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, addre
 
 
 async def _fetch_file(options: Options, name: str, path: str, seconds: float | None) -> None:
-    """Fetches a snapshot file. If a node fails, continues with the next one that has it, since one copy may be damaged or deleted."""
+    """Fetches a snapshot file. If a node fails, continues with the next one that has it, since one copy may be damaged
+    or deleted."""
     nodes, header = await _find_copies(options, name, seconds)
     writer = SnapshotWriter(path, header)
     try:
@@ -175,7 +197,8 @@ async def _fetch_file(options: Options, name: str, path: str, seconds: float | N
 
 
 async def _rebuild_past(options: Options, node: int, name: str, seconds: float | None) -> Any:
-    """Has a node rebuild its data at the given time from its journal. Returns the header, which has the exact point in time."""
+    """Has a node rebuild its data at the given time from its journal. Returns the header, which has the exact point in
+    time."""
     async with DaemonConnection(options, node) as conn:
         while True:
             answer = await conn.call("pull_file", "pull", seconds, name=name, header=True)
@@ -185,11 +208,14 @@ async def _rebuild_past(options: Options, node: int, name: str, seconds: float |
 
 
 async def _pull_past(options: Options, node: int, writer: SnapshotWriter, name: str, seconds: float | None) -> None:
-    """Copies a node's past state to the writer. A node drops a state that nobody has read for a while, so it may have to rebuild it again."""
+    """Copies a node's past state to the writer. A node drops a state that nobody has read for a while, so it may have
+    to rebuild it again."""
     address, complete = node * options.config.segment_size, False
     while not complete:
         if (await _rebuild_past(options, node, name, seconds)).cut_utc_ns != writer.header.cut_utc_ns:
-            raise Unavailable(f"the journal of node {node} now gives another moment for this time: try again", node=node)
+            raise Unavailable(
+                f"the journal of node {node} now gives another moment for this time: try again", node=node
+            )
         async with DaemonConnection(options, node) as conn:
             previous = None
             while not complete and address != previous:
@@ -198,7 +224,8 @@ async def _pull_past(options: Options, node: int, writer: SnapshotWriter, name: 
 
 
 async def _fetch_past(options: Options, name: str, path: str, seconds: float | None) -> None:
-    """Fetches the latest state, up to the given time, that the journals of all nodes have. Each node supplies its own segment."""
+    """Fetches the latest state, up to the given time, that the journals of all nodes have. Each node supplies its own
+    segment."""
     nodes = range(options.config.total_nodes)
     while True:
         headers = await asyncio.gather(*(_rebuild_past(options, node, name, seconds) for node in nodes))
@@ -207,7 +234,9 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
             break
         name = f"@{common_ns}"
     if headers[0].nodes > len(nodes):
-        raise Unavailable(f"the grid has {headers[0].nodes} nodes, and no server has said where the added ones are: try again when one is up")
+        raise Unavailable(
+            f"the grid has {headers[0].nodes} nodes, and no server has said where the added ones are: try again when one is up"
+        )
     headers[0].pages_stored = sum(header.pages_stored for header in headers)
     writer = SnapshotWriter(path, headers[0])
     try:
@@ -224,7 +253,8 @@ async def fetch_snapshot(options: Options, name: str, path: str, timeout: float)
 
 
 async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
-    """Runs query() for all nodes concurrently. Gives up on slow nodes after STRAGGLER_TIMEOUT_S if another has succeeded."""
+    """Runs query() for all nodes concurrently. Gives up on slow nodes after STRAGGLER_TIMEOUT_S if another has
+    succeeded."""
     tasks = [asyncio.ensure_future(query(node)) for node in range(options.config.total_nodes)]
     try:
         await asyncio.wait(tasks, timeout=STRAGGLER_TIMEOUT_S)
@@ -232,7 +262,11 @@ async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any
             await asyncio.wait(tasks)
         found: dict[int, T | Error] = {}
         for node, task in enumerate(tasks):
-            error = task.exception() if task.done() else TimedOut(f"snapshot process of node {node}: no answer within {STRAGGLER_TIMEOUT_S:g} s", node=node)
+            error = (
+                task.exception()
+                if task.done()
+                else TimedOut(f"snapshot process of node {node}: no answer within {STRAGGLER_TIMEOUT_S:g} s", node=node)
+            )
             if error is not None and not isinstance(error, Error):
                 raise error
             found[node] = task.result() if error is None else error
@@ -244,9 +278,11 @@ async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any
 
 async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
     """Lists the files of all nodes that respond. Raises an error if none does."""
+
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
             return await conn.call("list", "list", _asyncio_timeout(timeout))
+
     found = SnapshotList()
     files: dict[tuple[str, bool], SnapshotFile] = {}
     since_ns: list[int] = []
@@ -258,8 +294,13 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
         for file in answer.file:
             is_valid = file.HasField("header")
             known = files.get((file.name, is_valid))
-            header, nodes = _parse_header(file.header) if is_valid else None, known.nodes + (node,) if known else (node,)
-            files[file.name, is_valid] = SnapshotFile(file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged")
+            header, nodes = (
+                _parse_header(file.header) if is_valid else None,
+                known.nodes + (node,) if known else (node,),
+            )
+            files[file.name, is_valid] = SnapshotFile(
+                file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged"
+            )
     if len(found.silent) == options.config.total_nodes:
         raise found.silent[0]
     if all(since_ns):

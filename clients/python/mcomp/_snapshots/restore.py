@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Restores a snapshot file into a running grid; docs/reference/protocol.md gives the invariants between the steps. The file is read only as fast as the nodes
-accept it, so memory use is bounded."""
+"""Restores a snapshot file into a running grid; docs/reference/protocol.md gives the invariants between the steps. The
+file is read only as fast as the nodes accept it, so memory use is bounded."""
+
 from __future__ import annotations
 
 import random
@@ -47,13 +48,20 @@ class Chunk(NamedTuple):
 
 
 def check_fits(snapshot: Snapshot, config: Config) -> None:
-    """Raises OutOfRange if the snapshot is larger than the grid, and FailedPrecondition if regions would have to move to or from added nodes."""
+    """Raises OutOfRange if the snapshot is larger than the grid, and FailedPrecondition if regions would have to move
+    to or from added nodes."""
     if snapshot.size > config.total_size:
-        raise OutOfRange(f"restore from {snapshot.path}: its array of {snapshot.size} bytes does not fit into this grid of {config.total_size}: raise "
-                         "segment_size or nodes in mcomp.cfg, or add nodes")
-    if not _has_same_shape(snapshot, config) and (snapshot.size > snapshot._initial_size or config.total_nodes > config.nodes):
-        raise FailedPrecondition(f"restore from {snapshot.path}: its segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp "
-                                 "snapshot restore'")
+        raise OutOfRange(
+            f"restore from {snapshot.path}: its array of {snapshot.size} bytes does not fit into this grid of {config.total_size}: raise "
+            "segment_size or nodes in mcomp.cfg, or add nodes"
+        )
+    if not _has_same_shape(snapshot, config) and (
+        snapshot.size > snapshot._initial_size or config.total_nodes > config.nodes
+    ):
+        raise FailedPrecondition(
+            f"restore from {snapshot.path}: its segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp "
+            "snapshot restore'"
+        )
 
 
 def check_shape(snapshot: Snapshot, config: Config) -> None:
@@ -63,7 +71,8 @@ def check_shape(snapshot: Snapshot, config: Config) -> None:
 
 
 def _has_same_shape(snapshot: Snapshot, config: Config) -> bool:
-    """Returns true if the snapshot has the grid's segment size and initial nodes, so that the region directory stays in place."""
+    """Returns true if the snapshot has the grid's segment size and initial nodes, so that the region directory stays in
+    place."""
     return (snapshot.header.segment_size, snapshot._initial_size) == (config.segment_size, config.size)
 
 
@@ -72,13 +81,19 @@ def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) ->
     known = {(one.restore_id, one.restore_file) for one in nodes}
     all_have_data = all(one.restore_state in (RestoreState.COMPLETE, RestoreState.NONE) for one in nodes)
     # SERVE is sent only after all nodes are complete. So if each node is complete or serving, all have the data.
-    if all_have_data and any(one.restore_state is RestoreState.COMPLETE for one in nodes) and len(known) == 1 and nodes[0].restore_file == snapshot.identity:
+    if (
+        all_have_data
+        and any(one.restore_state is RestoreState.COMPLETE for one in nodes)
+        and len(known) == 1
+        and nodes[0].restore_file == snapshot.identity
+    ):
         return nodes[0].restore_id
     return 0
 
 
 def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
-    """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the snapshot's."""
+    """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the
+    snapshot's."""
     old = snapshot.header
     if _has_same_shape(snapshot, config):
         return []
@@ -101,14 +116,14 @@ def _node_chunks(snapshot: Snapshot, changed: Sequence[tuple[int, bytes]], addre
         if address < until and begin < end:
             yield from _stored_chunks(snapshot, address, begin)
             address = max(address, begin)
-            yield from _page_runs(address, memoryview(data)[address - begin:until - begin])
+            yield from _page_runs(address, memoryview(data)[address - begin : until - begin])
             address = until
     yield from _stored_chunks(snapshot, address, end)
 
 
 def _page_runs(address: int, data: memoryview) -> Iterator[Chunk]:
     """Yields each run of non-zero pages, with the zero pages after it."""
-    stored = [data[at:at + PAGE_BYTES] != ZERO_PAGE for at in range(0, len(data), PAGE_BYTES)]
+    stored = [data[at : at + PAGE_BYTES] != ZERO_PAGE for at in range(0, len(data), PAGE_BYTES)]
     page = 0
     while page < len(stored):
         first = page
@@ -117,7 +132,11 @@ def _page_runs(address: int, data: memoryview) -> Iterator[Chunk]:
         data_end = page
         while page < len(stored) and not stored[page]:
             page += 1
-        yield Chunk(address + first * PAGE_BYTES, data[first * PAGE_BYTES:data_end * PAGE_BYTES], (page - data_end) * PAGE_BYTES)
+        yield Chunk(
+            address + first * PAGE_BYTES,
+            data[first * PAGE_BYTES : data_end * PAGE_BYTES],
+            (page - data_end) * PAGE_BYTES,
+        )
 
 
 def _stored_chunks(snapshot: Snapshot, address: int, end: int) -> Iterator[Chunk]:
@@ -147,11 +166,13 @@ def _split_chunks(chunks: Iterator[Chunk], longest: int) -> Iterator[Chunk]:
 class _RestoreOp(PlainOp):
     """Runs the steps of a restore. The timeout restarts with every response.
 
-    A node is complete only if a single server process has stored all of its data. If the server restarts or fails over before that, the node's restore
-    starts over.
+    A node is complete only if a single server process has stored all of its data. If the server restarts or fails over
+    before that, the node's restore starts over.
     """
 
-    def __init__(self, engine: Engine, timeout: float, snapshot: Snapshot, restore_id: int, previous_ids: Sequence[int]) -> None:
+    def __init__(
+        self, engine: Engine, timeout: float, snapshot: Snapshot, restore_id: int, previous_ids: Sequence[int]
+    ) -> None:
         super().__init__(engine, timeout)
         self.snapshot, self.finishes, self.previous_ids = snapshot, bool(restore_id), previous_ids
         self.patches = [] if restore_id else directory_patches(snapshot, engine.config)
@@ -165,10 +186,19 @@ class _RestoreOp(PlainOp):
         self.sending: deque[int] = deque()  # round-robin queue of the nodes that have chunks left
         self.sent: dict[Piece, Chunk] = {}
         nodes = range(len(previous_ids))
-        # Node 0 goes first and alone, so that one of two concurrent restores is refused there before it has closed any other node.
-        self.steps: list[tuple[int, int, Sequence[int]]] = [(wire.RESTORE_END, SERVE, nodes)] if restore_id else [
-            (wire.RESTORE_BEGIN, 0, nodes[:1]), (wire.RESTORE_BEGIN, 0, nodes[1:]), (wire.RESTORE_DATA, 0, nodes), (wire.RESTORE_END, COMPLETE, nodes),
-            (wire.RESTORE_END, SERVE, nodes)]
+        # Node 0 goes first and alone, so that one of two concurrent restores is refused there before it has closed any
+        # other node.
+        self.steps: list[tuple[int, int, Sequence[int]]] = (
+            [(wire.RESTORE_END, SERVE, nodes)]
+            if restore_id
+            else [
+                (wire.RESTORE_BEGIN, 0, nodes[:1]),
+                (wire.RESTORE_BEGIN, 0, nodes[1:]),
+                (wire.RESTORE_DATA, 0, nodes),
+                (wire.RESTORE_END, COMPLETE, nodes),
+                (wire.RESTORE_END, SERVE, nodes),
+            ]
+        )
         self._advance()
 
     def _advance(self) -> None:
@@ -178,7 +208,12 @@ class _RestoreOp(PlainOp):
             if self.restarting:
                 again = sorted(self.restarting)
                 self.restarting.clear()
-                self.steps[:0] = [(wire.STATUS, 0, again), (wire.RESTORE_BEGIN, 0, again), (wire.RESTORE_DATA, 0, again), (wire.RESTORE_END, COMPLETE, again)]
+                self.steps[:0] = [
+                    (wire.STATUS, 0, again),
+                    (wire.RESTORE_BEGIN, 0, again),
+                    (wire.RESTORE_DATA, 0, again),
+                    (wire.RESTORE_END, COMPLETE, again),
+                ]
             kind, self.phase, nodes = self.steps.pop(0)
             if kind != wire.RESTORE_DATA:
                 for node in nodes:
@@ -222,8 +257,15 @@ class _RestoreOp(PlainOp):
             request.restore_end.restore_id, request.restore_end.phase = self.id, self.phase
         else:
             chunk, message = self.sent[piece], request.restore_data
-            message.restore_id, message.address, message.zeros, message.data = self.id, chunk.address, chunk.zeros, bytes(chunk.data)
-            message.crc32c = self.snapshot.checksum(message.data, self.snapshot.checksum(CHECKSUM_PREFIX.pack(chunk.address, chunk.zeros)))
+            message.restore_id, message.address, message.zeros, message.data = (
+                self.id,
+                chunk.address,
+                chunk.zeros,
+                bytes(chunk.data),
+            )
+            message.crc32c = self.snapshot.checksum(
+                message.data, self.snapshot.checksum(CHECKSUM_PREFIX.pack(chunk.address, chunk.zeros))
+            )
         return [wire.frame(request)]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
@@ -241,7 +283,13 @@ class _RestoreOp(PlainOp):
         if self.replaced is None:
             self._retire_piece(piece)
         else:
-            self._stop(Why(Status.FAILED_PRECONDITION, "the node has been restored from another snapshot meanwhile", self.replaced))
+            self._stop(
+                Why(
+                    Status.FAILED_PRECONDITION,
+                    "the node has been restored from another snapshot meanwhile",
+                    self.replaced,
+                )
+            )
 
     def _retire_piece(self, piece: Piece) -> None:
         del self.pieces[piece]
@@ -258,7 +306,9 @@ class _RestoreOp(PlainOp):
 
     def piece_failed(self, piece: Piece, outcome: Outcome, why: Why) -> None:
         node = piece.conn.node
-        has_new_server = why.status is Status.FAILED_PRECONDITION and (piece.kind == wire.RESTORE_DATA or self.phase == COMPLETE)
+        has_new_server = why.status is Status.FAILED_PRECONDITION and (
+            piece.kind == wire.RESTORE_DATA or self.phase == COMPLETE
+        )
         if not has_new_server or self.attempts[node] == ATTEMPTS_MAX:
             self._stop(why._replace(node=node))
             return
@@ -278,7 +328,11 @@ class _RestoreOp(PlainOp):
         if self.why is None:
             self.value = Restored(self.stored_bytes, self.zeroed_bytes, self.finishes)
         else:
-            rest = "nothing was changed" if not self.changed else "the nodes refuse requests until a restore completes: restore it again"
+            rest = (
+                "nothing was changed"
+                if not self.changed
+                else "the nodes refuse requests until a restore completes: restore it again"
+            )
             if self.serving:
                 rest = f"{self.serving} of {len(self.previous_ids)} nodes serve the snapshot, the others refuse requests: restore it again to finish"
             self.why = self.why._replace(text=f"{self.why.text}; {rest}")
@@ -291,4 +345,6 @@ class _RestoreOp(PlainOp):
 def restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) -> Call[Restored]:
     """Returns the call that restores the snapshot, or finishes an interrupted restore of it."""
     restore_id, previous_ids = find_interrupted_restore(snapshot, nodes), [one.restore_id for one in nodes]
-    return Call((), lambda engine, timeout: _RestoreOp(engine, timeout, snapshot, restore_id, previous_ids).begin(), result).named("restore_snapshot")
+    return Call(
+        (), lambda engine, timeout: _RestoreOp(engine, timeout, snapshot, restore_id, previous_ids).begin(), result
+    ).named("restore_snapshot")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes a snapshot file from the chunks that nodes send. See docs/reference/snapshot-format.md."""
+
 from __future__ import annotations
 
 import errno
@@ -84,8 +85,19 @@ class SnapshotWriter:
         record.index.crc32c.extend(sums)
         record.index.chunks = self.chunks
         index, index_at, begin = wire.frame(record), self.file.tell(), self._encode_header()
-        trailer = TRAILER.pack(END, 1, self.crc32c(begin), index_at, len(index), self.crc32c(index), self.header.nodes, index_at + len(index) + TRAILER_BYTES,
-                               self.header.segment_size, 0, 0)
+        trailer = TRAILER.pack(
+            END,
+            1,
+            self.crc32c(begin),
+            index_at,
+            len(index),
+            self.crc32c(index),
+            self.header.nodes,
+            index_at + len(index) + TRAILER_BYTES,
+            self.header.segment_size,
+            0,
+            0,
+        )
         self.file.write(index + trailer[:-4] + struct.pack("<I", self.crc32c(trailer[:-4])))
         self.file.seek(0)
         self.file.write(begin)

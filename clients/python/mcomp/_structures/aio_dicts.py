@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries, caches and rate limiters for asyncio. See dicts.py."""
+
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Iterable
@@ -31,15 +32,29 @@ class AsyncDictionary:
         found: Entry | None = await self._run(self._entries.entry(key))
         return found
 
-    async def put(self, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False, if_present: bool = False,
-                  if_version: int | None = None, keep_expiry: bool = False) -> bool:
+    async def put(
+        self,
+        key: Any,
+        value: Any,
+        *,
+        expire: Duration | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | None = None,
+        keep_expiry: bool = False,
+    ) -> bool:
         """Like :meth:`mcomp.Dictionary.put`."""
-        found: bool = await self._run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry))
+        found: bool = await self._run(
+            self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry)
+        )
         return found
 
-    async def modify(self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None) -> Any:
+    async def modify(
+        self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None
+    ) -> Any:
         """Like :meth:`mcomp.Dictionary.modify`. The function may be a coroutine function."""
         import asyncio  # imported lazily, since it is slow to load
+
         change, granted = Modification(self._entries, key, default, expire), asyncio.get_running_loop().create_future()
         with change.lock(lambda: granted.set_result(None)) as lock:
             while seconds := lock.wait_seconds():
@@ -128,12 +143,16 @@ class AsyncLimiter:
 
     async def allow(self, key: Any, count: int = 1) -> Allowance:
         """Like :meth:`mcomp.Limiter.allow`."""
-        found: Allowance = await self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
+        found: Allowance = await self._grid._steps_within(
+            self._entries.allow(key, count, self._limit, self._per, self._strict), None
+        )
         return found
 
     async def peek(self, key: Any, count: int = 1) -> Allowance:
         """Like :meth:`mcomp.Limiter.peek`."""
-        found: Allowance = await self._grid._steps_within(self._entries.peek(key, count, self._limit, self._per, self._strict), None)
+        found: Allowance = await self._grid._steps_within(
+            self._entries.peek(key, count, self._limit, self._per, self._strict), None
+        )
         return found
 
     async def reset(self, key: Any) -> None:
@@ -144,16 +163,34 @@ class AsyncLimiter:
 class AsyncDictMixin:
     """Mixin that adds dict(), cache() and limiter() to :class:`mcomp.aio.Grid`."""
 
-    def dict(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
-             serializer: Serializer | None = None) -> AsyncDictionary:
+    def dict(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        expire: Duration | None = None,
+        keys: type = str,
+        nodes: int | str = 1,
+        serializer: Serializer | None = None,
+    ) -> AsyncDictionary:
         """Like :meth:`mcomp.Grid.dict`."""
         return AsyncDictionary(self, DictOps(self, name, False, size, expire, keys, nodes, serializer))
 
-    def cache(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
-              serializer: Serializer | None = None) -> AsyncDictionary:
+    def cache(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        expire: Duration | None = None,
+        keys: type = str,
+        nodes: int | str = 1,
+        serializer: Serializer | None = None,
+    ) -> AsyncDictionary:
         """Like :meth:`mcomp.Grid.cache`."""
         return AsyncDictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
-    def limiter(self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False) -> AsyncLimiter:
+    def limiter(
+        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False
+    ) -> AsyncLimiter:
         """Like :meth:`mcomp.Grid.limiter`."""
         return AsyncLimiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)

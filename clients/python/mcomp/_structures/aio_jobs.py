@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Job queues for asyncio. See jobs.py."""
+
 from __future__ import annotations
 
 import asyncio
@@ -13,7 +14,18 @@ from .._data import regions
 from ..errors import Closed, Error
 from .jobs import BaseJob, is_exit, recover_take
 from .leases import DONE, Ending, Lease
-from .queue_ops import ATTEMPTS, LEASE_S, MAX_PAUSE_S, PAUSE_S, JobCounts, Key, QueueOps, encode_key, retry_fields, retry_policy
+from .queue_ops import (
+    ATTEMPTS,
+    LEASE_S,
+    MAX_PAUSE_S,
+    PAUSE_S,
+    JobCounts,
+    Key,
+    QueueOps,
+    encode_key,
+    retry_fields,
+    retry_policy,
+)
 from .schedule import BaseSchedule
 from .values import Serializer
 from .waits import Wait
@@ -25,7 +37,8 @@ _schedule_tasks: set[asyncio.Task[None]] = set()  # an event loop refers to its 
 
 
 class AsyncJob(BaseJob):
-    """Like :class:`mcomp.Job`, for ``async with``. A thread renews the lease until the job is done or returned, even if the event loop is blocked."""
+    """Like :class:`mcomp.Job`, for ``async with``. A thread renews the lease until the job is done or returned, even if
+    the event loop is blocked."""
 
     async def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
         try:
@@ -77,14 +90,22 @@ class AsyncJob(BaseJob):
         return self._suppresses(error)
 
     def _is_stray_cancellation(self, error: BaseException | None) -> bool:
-        """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a failure, or the job would end one worker
-        after another without using an attempt. Before Python 3.11, a task cannot tell."""
+        """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a
+        failure, or the job would end one worker after another without using an attempt. Before Python 3.11, a task
+        cannot tell."""
         task = self._block_owner
-        return self._has_worker and isinstance(error, asyncio.CancelledError) and hasattr(task, "cancelling") and not task.cancelling()
+        return (
+            self._has_worker
+            and isinstance(error, asyncio.CancelledError)
+            and hasattr(task, "cancelling")
+            and not task.cancelling()
+        )
 
     def _withdraw_interrupt(self) -> bool:
-        """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has cancelled the task, too."""
-        return self._is_interrupted and not (hasattr(self._block_owner, "uncancel") and self._block_owner.uncancel())  # Python 3.11 added uncancel()
+        """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has
+        cancelled the task, too."""
+        # Python 3.11 added uncancel()
+        return self._is_interrupted and not (hasattr(self._block_owner, "uncancel") and self._block_owner.uncancel())
 
     async def _leave_block(self, error: BaseException | None) -> None:
         ending = self._block_ending(error)
@@ -93,7 +114,8 @@ class AsyncJob(BaseJob):
             try:
                 self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error) and not self._is_overdue:  # an error from finishing the job must not replace the cancellation
+                # an error from finishing the job must not replace the cancellation
+                if not is_exit(error) and not self._is_overdue:
                     raise
 
 
@@ -146,7 +168,9 @@ class AsyncQueue:
 
     async def put_periodic(self, key: Key, value: Any, every: Duration) -> tuple[bool, float]:
         """Like :meth:`mcomp.Queue.put_periodic`."""
-        return await self._grid._steps_within(self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None)
+        return await self._grid._steps_within(
+            self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None
+        )
 
     def schedule(self, key: Key, value: Any, every: Duration) -> AsyncSchedule:
         """Like :meth:`mcomp.Queue.schedule`, with a task of the running event loop. Not a coroutine."""
@@ -162,7 +186,8 @@ class AsyncQueue:
         return await self._grid._steps_within(self._steps.cancel(job), None)
 
     async def take(self, wait: Duration = 0) -> AsyncJob | None:
-        """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the attempt does not count."""
+        """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the
+        attempt does not count."""
         waiting = Wait(max(to_seconds(wait), 0), self._steps.region)
         while True:
             lease = Lease(self._steps, asyncio.get_running_loop())
@@ -175,7 +200,9 @@ class AsyncQueue:
 
     async def _take_once(self, lease: Lease, wait: float, timeout: float) -> AsyncJob | None:
         grid = self._grid
-        found = await regions.run_async(self._steps.take(wait), lambda call, left: grid._run(lease.track(call), left), wait + timeout, for_all=True)
+        found = await regions.run_async(
+            self._steps.take(wait), lambda call, left: grid._run(lease.track(call), left), wait + timeout, for_all=True
+        )
         if found is not None:
             return AsyncJob(grid, self._steps, found, lease)
         lease.forget()
@@ -214,7 +241,19 @@ class AsyncQueue:
 class AsyncQueueMixin:
     """Mixin that adds jobs() to :class:`mcomp.aio.Grid`."""
 
-    def jobs(self, name: str, size: Size | None = None, *, attempts: int = ATTEMPTS, lease: Duration = LEASE_S, pause: Duration = PAUSE_S,
-             backoff: float = 1, max_pause: Duration = MAX_PAUSE_S, serializer: Serializer | None = None) -> AsyncQueue:
+    def jobs(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        attempts: int = ATTEMPTS,
+        lease: Duration = LEASE_S,
+        pause: Duration = PAUSE_S,
+        backoff: float = 1,
+        max_pause: Duration = MAX_PAUSE_S,
+        serializer: Serializer | None = None,
+    ) -> AsyncQueue:
         """Like :meth:`mcomp.Grid.jobs`."""
-        return AsyncQueue(self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer))
+        return AsyncQueue(
+            self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer)
+        )

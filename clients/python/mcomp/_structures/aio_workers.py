@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Workers for asyncio. See workers.py."""
+
 from __future__ import annotations
 
 import asyncio
@@ -64,7 +65,11 @@ class _AsyncLoop(BaseLoop):
         return None
 
     async def _take(self, source: Source) -> AsyncJob | None:
-        wait, timeout = (source.waiting.request_seconds(), self.grid._options.timeout) if len(self.sources) == 1 else (0, source.timeout)
+        wait, timeout = (
+            (source.waiting.request_seconds(), self.grid._options.timeout)
+            if len(self.sources) == 1
+            else (0, source.timeout)
+        )
         self.lease = Lease(source.steps, self.event_loop)
         try:
             job: AsyncJob | None = await source.queue._take_once(self.lease, wait, timeout)
@@ -102,8 +107,8 @@ class _AsyncLoop(BaseLoop):
 
 
 class AsyncWorker(BaseWorker):
-    """Like :class:`mcomp.Worker`, for ``async for`` and ``async with job``. Several tasks may use it at once. When the grace period ends, a running job's task
-    is cancelled, and its ``async with`` block absorbs the cancellation."""
+    """Like :class:`mcomp.Worker`, for ``async for`` and ``async with job``. Several tasks may use it at once. When the
+    grace period ends, a running job's task is cancelled, and its ``async with`` block absorbs the cancellation."""
 
     async def __aiter__(self) -> AsyncGenerator[AsyncJob, None]:
         loop = _AsyncLoop(self)

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Gets, puts and removes many keys of a dictionary in one call.
 
-A batch runs in rounds. Each round has one request in flight for every part that has keys left, and a node may process only the first keys of its request. Short
-keys and values are encoded and decoded by hand, since the protobuf library spends more on each than the node does."""
+A batch runs in rounds. Each round has one request in flight for every part that has keys left, and a node may process
+only the first keys of its request. Short keys and values are encoded and decoded by hand, since the protobuf library
+spends more on each than the node does."""
+
 from __future__ import annotations
 
 import bisect
@@ -31,16 +33,19 @@ Pairs = Union[Mapping[Any, Any], Iterable[tuple[Any, Any]]]
 KEYS_MAX = 1024  # per request
 PACKED_BYTES_MAX = 4003  # longest serialized Value in a batch: a tag, two bytes of length, and 4000 bytes
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
-DATA_TAG, TEXT_TAG = 0x0a, 0x12  # fields of a Value
+DATA_TAG, TEXT_TAG = 0x0A, 0x12  # fields of a Value
 ENTRY_HEADER = struct.Struct("6B")  # tag and one-byte length of an entry, of its value, and of the value's content
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
 DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
 
 
 class _RoundOp(PlainOp):
-    """The requests of one round. The value has a result for each, or None if its part has moved. The result of DictGetMany is not parsed."""
+    """The requests of one round. The value has a result for each, or None if its part has moved. The result of
+    DictGetMany is not parsed."""
 
-    def __init__(self, engine: Engine, timeout: float, questions: Sequence[Question], changed: Sequence[tuple[int, int]]) -> None:
+    def __init__(
+        self, engine: Engine, timeout: float, questions: Sequence[Question], changed: Sequence[tuple[int, int]]
+    ) -> None:
         super().__init__(engine, timeout)
         self.questions, self.ranges, self.value = questions, changed, [None] * len(questions)
         for index, question in enumerate(questions):
@@ -68,7 +73,9 @@ class _RoundOp(PlainOp):
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
         if self.ranges:
-            self.notes.append((sum(length for _, length in self.ranges[:piece.index]), self.ranges[piece.index][1], outcome))
+            self.notes.append(
+                (sum(length for _, length in self.ranges[: piece.index]), self.ranges[piece.index][1], outcome)
+            )
 
 
 def _round_results(op: Op) -> list[Any]:
@@ -77,7 +84,8 @@ def _round_results(op: Op) -> list[Any]:
 
 
 class _Batch:
-    """One call. `fields` has the serialized field of each key in `keys`, and `suffix` ends each request. Keys are identified by their index."""
+    """One call. `fields` has the serialized field of each key in `keys`, and `suffix` ends each request. Keys are
+    identified by their index."""
 
     kind: int  # the number of Request.op
 
@@ -94,7 +102,9 @@ class _Batch:
         queues: list[tuple[PartLocation, list[int]]] = []
         while layout is None or queues:
             if layout is None or layout is not entries.layout:
-                pending = [index for _, indexes in queues for index in indexes] if layout else list(range(len(self.keys)))
+                pending = (
+                    [index for _, indexes in queues for index in indexes] if layout else list(range(len(self.keys)))
+                )
                 layout = entries.layout or (yield from entries.get_layout())
                 queues = self._split(layout, pending)
             requests = [self._build_request(part, indexes[:KEYS_MAX]) for part, indexes in queues]
@@ -105,7 +115,9 @@ class _Batch:
                     continue
                 done = yield from self.consume(found, indexes[:count])
                 if not 0 < done <= count:
-                    raise ProtocolError(f"node {question.node} reports {done} processed keys for a batch of {count}", node=question.node)
+                    raise ProtocolError(
+                        f"node {question.node} reports {done} processed keys for a batch of {count}", node=question.node
+                    )
                 del indexes[:done]
             queues = [queue for queue in queues if queue[1]]
 
@@ -126,13 +138,15 @@ class _Batch:
         fields = [all_fields[index] for index in indexes]
         body = b"".join(fields)
         if len(body) > limit:
-            del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)):]
+            del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)) :]
             body = b"".join(fields)
         return Question(node, self.kind, part.field + body + self.suffix, 0), len(fields)
 
     def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
         changed = [] if self.kind == wire.DICT_GET_MANY else [(part.address, part.length) for part in parts]
-        call = Call(changed, lambda engine, timeout: _RoundOp(engine, timeout, questions, changed).begin(), _round_results).named(REQUEST_NAMES[self.kind])
+        call = Call(
+            changed, lambda engine, timeout: _RoundOp(engine, timeout, questions, changed).begin(), _round_results
+        ).named(REQUEST_NAMES[self.kind])
         if len(questions) == 1:
             call.question = questions[0]
         try:
@@ -181,7 +195,8 @@ class _PutBatch(_ChangeBatch):
     def change_one(self, index: int) -> Steps[Any]:
         field = self.fields[index]
         _, begin = wire.take_varint(field, 1, len(field))
-        return self.entries.step("dict_put", field[begin:] + self.suffix, key=self.keys[index])  # DictPut has the fields of DictItem, and expire_ms
+        # DictPut has the fields of DictItem, and expire_ms
+        return self.entries.step("dict_put", field[begin:] + self.suffix, key=self.keys[index])
 
 
 class _RemoveBatch(_ChangeBatch):
@@ -192,16 +207,19 @@ class _RemoveBatch(_ChangeBatch):
 
 
 def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dict[Any, Any]) -> int:
-    """Parses a DictGetManyResult, stores each value that exists as values[names[index]], and returns the number of entries."""
+    """Parses a DictGetManyResult, stores each value that exists as values[names[index]], and returns the number of
+    entries."""
     at, end, unpack = 0, len(data), ENTRY_HEADER.unpack_from
     data += bytes(ENTRY_HEADER.size)  # so that a header can be read at any position up to the end
     for index in indexes:
         entry_tag, size, value_tag, value_size, tag, length = unpack(data, at)
-        if entry_tag != 0x0a:  # the end, or a field that a later server has added
+        if entry_tag != 0x0A:  # the end, or a field that a later server has added
             return indexes.index(index)
         begin = at + 2
-        if size > 0x7f:
-            size, begin = (size & 0x7f | value_tag << 7, at + 3) if value_tag < 0x80 else wire.take_varint(data, at + 1, end)
+        if size > 0x7F:
+            size, begin = (
+                (size & 0x7F | value_tag << 7, at + 3) if value_tag < 0x80 else wire.take_varint(data, at + 1, end)
+            )
             _, _, value_tag, value_size, tag, length = unpack(data, max(0, begin - 2))
         at = begin + size
         if not 0 < at <= end:
@@ -213,7 +231,7 @@ def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dic
             if entry.version:
                 values[names[index]] = decode(entry.value)
             continue
-        content = data[begin + 4:begin + 4 + length]
+        content = data[begin + 4 : begin + 4 + length]
         try:
             values[names[index]] = content if tag == DATA_TAG else content.decode()
         except UnicodeDecodeError:
@@ -222,19 +240,27 @@ def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dic
 
 
 def pack_items(keys: list[bytes], values: Iterable[Any]) -> tuple[list[bytes], list[bytes], list[tuple[bytes, bytes]]]:
-    """Returns the keys whose values fit into a batch, their serialized DictPutMany.items, and the other keys with their serialized Value."""
+    """Returns the keys whose values fit into a batch, their serialized DictPutMany.items, and the other keys with their
+    serialized Value."""
     short_keys, fields, long_items = [], [], []
     for key, value in zip(keys, values):
         kind = type(value)
         content = value if kind is bytes else value.encode() if kind is str else None
         if content is not None and (size := len(key) + (length := len(content)) + 6) < 0x80:
-            fields.append(b"\x12%c\x0a%c%b\x12%c%c%c%b" % (size, len(key), key, length + 2, DATA_TAG if kind is bytes else TEXT_TAG, length, content))
+            fields.append(
+                b"\x12%c\x0a%c%b\x12%c%c%c%b"
+                % (size, len(key), key, length + 2, DATA_TAG if kind is bytes else TEXT_TAG, length, content)
+            )
         else:
             packed = pack(value)
             if len(packed) > PACKED_BYTES_MAX:
                 long_items.append((key, packed))
                 continue
-            fields.append(wire.field(b"\x12", b"\x0a%b%b\x12%b%b" % (wire.varint(len(key)), key, wire.varint(len(packed)), packed)))
+            fields.append(
+                wire.field(
+                    b"\x12", b"\x0a%b%b\x12%b%b" % (wire.varint(len(key)), key, wire.varint(len(packed)), packed)
+                )
+            )
         short_keys.append(key)
     return short_keys, fields, long_items
 
@@ -277,7 +303,9 @@ def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[N
     unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
     if not unique:
         return
-    keys, fields, long_items = pack_items(_encode_keys(entries, unique), unique.values() if serializer is None else map(serializer.dumps, unique.values()))
+    keys, fields, long_items = pack_items(
+        _encode_keys(entries, unique), unique.values() if serializer is None else map(serializer.dumps, unique.values())
+    )
     puts = [(key, pack_put(key, packed, expire_ms)) for key, packed in long_items]
     for _, message in puts:
         pack_step(entries.grid.config, "dict_put", message)  # checks the size

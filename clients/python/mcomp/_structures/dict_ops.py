@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The operations on dictionaries, caches and rate limiters. A node executes each operation on an entry atomically; see docs/use/dictionaries.md.
+"""The operations on dictionaries, caches and rate limiters. A node executes each operation on an entry atomically; see
+docs/use/dictionaries.md.
 
 Operations are generators of calls, so that the blocking and the asyncio interface share them.
 """
+
 from __future__ import annotations
 
 import copy
@@ -57,7 +59,14 @@ def put_condition(if_absent: bool, if_present: bool, if_version: int | None) -> 
     return {"if_version": if_version} if check_version(if_version) else {"if_absent": True}
 
 
-def pack_put(key: bytes, value: bytes, expire_ms: int, if_absent: bool = False, if_present: bool = False, if_version: int | None = None) -> bytes:
+def pack_put(
+    key: bytes,
+    value: bytes,
+    expire_ms: int,
+    if_absent: bool = False,
+    if_present: bool = False,
+    if_version: int | None = None,
+) -> bytes:
     """Returns a serialized DictPut. `value` is a serialized Value."""
     message = wire.field(b"\x0a", key) + wire.field(b"\x12", value)
     if expire_ms:
@@ -76,7 +85,11 @@ def encode_delta(delta: float) -> dict[str, Any]:
 
 
 def _limit_fields(count: int, limit: int, per: Duration) -> dict[str, int]:
-    return {"limit": check_integer(limit, "limit", LIMIT_MAX), "count": check_integer(count, "count", LIMIT_MAX), "period_ms": milliseconds(per)}
+    return {
+        "limit": check_integer(limit, "limit", LIMIT_MAX),
+        "count": check_integer(count, "count", LIMIT_MAX),
+        "period_ms": milliseconds(per),
+    }
 
 
 def _parse_allowance(message: Any) -> Allowance:
@@ -113,18 +126,30 @@ class ScanRange(NamedTuple):
 class DictOps(Structure):
     """The operations on a dictionary, which is opened on first use."""
 
-    def __init__(self, grid: Any, name: str, cache: bool, size: Size | None, expire: Duration | None, keys: type, nodes: int | str = 1,
-                 serializer: Serializer | None = None) -> None:
+    def __init__(
+        self,
+        grid: Any,
+        name: str,
+        cache: bool,
+        size: Size | None,
+        expire: Duration | None,
+        keys: type,
+        nodes: int | str = 1,
+        serializer: Serializer | None = None,
+    ) -> None:
         if keys not in (str, bytes):
             raise TypeError("keys are str or bytes")
         self.nodes = 1 if nodes == 1 else parse_node_count(nodes, grid.config.nodes)
         if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
-            raise InvalidArgument(f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters")
+            raise InvalidArgument(
+                f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters"
+            )
         super().__init__(grid, DICT_PREFIX, name, size, {"dict": {"cache": cache, "parts": self.nodes}}, serializer)
         self.cache, self.keys, self.expire_ms = cache, keys, milliseconds(expire)
 
     def key(self, key: Any) -> bytes:
-        """Return the key as it is stored. A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8."""
+        """Return the key as it is stored. A dictionary with text keys also accepts the bytes that a scan yields for a
+        key that is not UTF-8."""
         if not isinstance(key, self.keys) and not (isinstance(key, bytes) and isinstance(decode_text(key), bytes)):
             raise TypeError(f"keys of {self.name} are {self.keys.__name__}, not {type(key).__name__}")
         found: bytes = key.encode() if isinstance(key, str) else key  # type: ignore[assignment]
@@ -140,8 +165,11 @@ class DictOps(Structure):
         if not found.HasField("dict"):
             raise FailedPrecondition(f"{self.region} holds no dictionary")
         if found.dict.options.cache != self.cache:
-            raise FailedPrecondition(f"{self.name} is a cache: open it with grid.cache()" if found.dict.options.cache else
-                                     f"{self.name} is a dictionary and no cache: open it with grid.dict()")
+            raise FailedPrecondition(
+                f"{self.name} is a cache: open it with grid.cache()"
+                if found.dict.options.cache
+                else f"{self.name} is a dictionary and no cache: open it with grid.dict()"
+            )
         return found.dict
 
     def resolve_expiry(self, expire: Duration | None) -> int:
@@ -166,7 +194,8 @@ class DictOps(Structure):
         return found.entry if found.HasField("entry") else None
 
     def get(self, key: Any, default: Any) -> Steps[Any]:
-        """Returns the key's value, or `default`. It does not call fetch(), to save a generator on the most frequent call."""
+        """Returns the key's value, or `default`. It does not call fetch(), to save a generator on the most frequent
+        call."""
         stored = self.key(key)
         found = yield from self.query(wire.DICT_GET, wire.field(b"\x12", stored), key=stored)
         return self.codec.decode(found.entry.value) if found.HasField("entry") else default
@@ -174,7 +203,11 @@ class DictOps(Structure):
     def entry(self, key: Any) -> Steps[Entry | None]:
         """Returns the key's value with its version and time to live, or None."""
         found = yield from self.fetch(key)
-        return None if found is None else Entry(self.codec.decode(found.value), found.version, found.left_ms / 1000 or None)
+        return (
+            None
+            if found is None
+            else Entry(self.codec.decode(found.value), found.version, found.left_ms / 1000 or None)
+        )
 
     def ttl(self, key: Any) -> Steps[float | None]:
         """Returns the seconds until the key expires, or None if it does not. Raises KeyNotFound."""
@@ -183,11 +216,26 @@ class DictOps(Structure):
             raise KeyNotFound(key)
         return found.left_ms / 1000 or None
 
-    def put(self, key: Any, value: Any, expire: Duration | None, if_absent: bool = False, if_present: bool = False, if_version: int | None = None,
-            keep_expiry: bool = False) -> Steps[bool]:
+    def put(
+        self,
+        key: Any,
+        value: Any,
+        expire: Duration | None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | None = None,
+        keep_expiry: bool = False,
+    ) -> Steps[bool]:
         """Stores a value. Returns false if the condition did not hold."""
         stored = self.key(key)
-        message = pack_put(stored, self.codec.pack(value), self.expire_ms if expire is None else milliseconds(expire), if_absent, if_present, if_version)
+        message = pack_put(
+            stored,
+            self.codec.pack(value),
+            self.expire_ms if expire is None else milliseconds(expire),
+            if_absent,
+            if_present,
+            if_version,
+        )
         try:
             yield from self.step("dict_put_keep_expiry" if keep_expiry else "dict_put", message, key=stored)
         except Refused:
@@ -206,15 +254,25 @@ class DictOps(Structure):
     def add(self, key: Any, delta: float, expire: Duration | None, if_present: bool = False) -> Steps[Any]:
         """Adds to the key's number, and returns the sum."""
         try:
-            found = yield from self._change("dict_add_if_present" if if_present else "dict_add", key, expire_ms=self.resolve_expiry(expire),
-                                            **encode_delta(delta))
+            found = yield from self._change(
+                "dict_add_if_present" if if_present else "dict_add",
+                key,
+                expire_ms=self.resolve_expiry(expire),
+                **encode_delta(delta),
+            )
         except Refused as error:
             if error.refusal == ABSENT:
                 raise KeyNotFound(key) from None
             if error.refusal == RANGE:
                 raise InvalidArgument(f"the sum at {key!r} does not fit into 64 bits; nothing was changed") from None
-            hint = "" if self.codec.serializer is None else ". A number that the serializer stored is not one to the server: create it with add()"
-            raise TypeError(f"the value at {key!r} is not of the type {type(delta).__name__}; nothing was changed{hint}") from None
+            hint = (
+                ""
+                if self.codec.serializer is None
+                else ". A number that the serializer stored is not one to the server: create it with add()"
+            )
+            raise TypeError(
+                f"the value at {key!r} is not of the type {type(delta).__name__}; nothing was changed{hint}"
+            ) from None
         return decode(found.sum)
 
     def renew(self, key: Any, expire: Duration | None) -> Steps[Any]:
@@ -243,7 +301,8 @@ class DictOps(Structure):
 
     def remove(self, key: Any, if_version: int | None = None) -> Steps[bool]:
         """Removes the key. Returns true if it existed, with the given version if there is one."""
-        if if_version is not None and not check_version(if_version):  # no entry has version 0, but to DictRemove it means any version
+        # no entry has version 0, but to DictRemove it means any version
+        if if_version is not None and not check_version(if_version):
             self.key(key)
             return False
         try:
@@ -258,7 +317,9 @@ class DictOps(Structure):
         while first < HASHES:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_at(first)
-            plan = StepPlan(self.grid.config, part.address, part.length, part.field + wire.field(STEP_TAGS["dict_clear"], b""))
+            plan = StepPlan(
+                self.grid.config, part.address, part.length, part.field + wire.field(STEP_TAGS["dict_clear"], b"")
+            )
             try:
                 yield run_plan(plan, result).named("dict_clear")
             except NotFound:
@@ -277,14 +338,16 @@ class DictOps(Structure):
                 yield from self.remove(key)
 
     def scan_page(self, pending: list[ScanRange], only_keys: bool, prefix: bytes = b"") -> Steps[list[tuple[Any, Any]]]:
-        """Returns a page of entries from the last range in `pending`, and replaces that range with what remains of it. The halves of a split part keep its
-        slots, so both continue at the same cursor."""
+        """Returns a page of entries from the last range in `pending`, and replaces that range with what remains of it.
+        The halves of a split part keep its slots, so both continue at the same cursor."""
         first, last, cursor = pending[-1]
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_at(first)
             try:
-                found = yield part_request(self.grid.config, part, wire.DICT_SCAN, {"from": cursor, "only_keys": only_keys, "prefix": prefix})
+                found = yield part_request(
+                    self.grid.config, part, wire.DICT_SCAN, {"from": cursor, "only_keys": only_keys, "prefix": prefix}
+                )
                 break
             except NotFound:
                 self.forget(layout, part)
@@ -307,15 +370,21 @@ class DictOps(Structure):
     def allow(self, key: Any, count: int, limit: int, per: Duration, strict: bool) -> Steps[Allowance]:
         """Counts `count` requests against the key's rate limit, if it allows them."""
         try:
-            found = yield from self._change("dict_allow_strict" if strict else "dict_allow", key, **_limit_fields(count, limit, per))
+            found = yield from self._change(
+                "dict_allow_strict" if strict else "dict_allow", key, **_limit_fields(count, limit, per)
+            )
         except Refused:
-            raise TypeError(f"the value at {key!r} of {self.name} does not belong to a limiter; nothing was changed") from None
+            raise TypeError(
+                f"the value at {key!r} of {self.name} does not belong to a limiter; nothing was changed"
+            ) from None
         return _parse_allowance(found.allowance)
 
     def peek(self, key: Any, count: int, limit: int, per: Duration, strict: bool) -> Steps[Allowance]:
         """Returns what allow() would decide, without counting anything."""
         stored = self.key(key)
-        found = yield from self.query(wire.DICT_PEEK, {"allow": {"key": stored, **_limit_fields(count, limit, per)}, "strict": strict}, key=stored)
+        found = yield from self.query(
+            wire.DICT_PEEK, {"allow": {"key": stored, **_limit_fields(count, limit, per)}, "strict": strict}, key=stored
+        )
         return _parse_allowance(found)
 
 
@@ -330,21 +399,28 @@ class Modification:
 
     def lock(self, on_grant: Callable[[], object]) -> KeyLock:
         """Returns the lock that orders this call among the grid object's other modifications of the key."""
-        return KeyLock((id(self.entries.grid), self.entries.region, self.entries.key(self.key)), self.deadline, on_grant)
+        return KeyLock(
+            (id(self.entries.grid), self.entries.region, self.entries.key(self.key)), self.deadline, on_grant
+        )
 
     def read(self) -> Steps[Any]:
-        """Returns the current value. The default is copied, since the function may change it in an attempt that fails."""
+        """Returns the current value. The default is copied, since the function may change it in an attempt that
+        fails."""
         entry = yield from self.entries.entry(self.key)
         self.version = entry.version if entry else 0
         return entry.value if entry else copy.deepcopy(self.default)
 
     def write(self, value: Any) -> Steps[bool]:
         """Stores the value unless the key has changed since read()."""
-        return self.entries.put(self.key, value, self.expire, if_version=self.version, keep_expiry=self.version > 0 and self.expire is None)
+        return self.entries.put(
+            self.key, value, self.expire, if_version=self.version, keep_expiry=self.version > 0 and self.expire is None
+        )
 
     def retry_pause(self) -> float:
         """Returns the seconds to sleep before the next attempt. Raises Conflict after the grid's timeout."""
         if time.monotonic() >= self.deadline:
-            raise Conflict(f"others changed {self.key!r} of {self.entries.name} during each attempt until the timeout; nothing was changed")
+            raise Conflict(
+                f"others changed {self.key!r} of {self.entries.name} during each attempt until the timeout; nothing was changed"
+            )
         pause, self.backoff = _jitter.uniform(0, self.backoff), min(2 * self.backoff, BACKOFF_LAST_S)
         return pause

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The blocking interface of dictionaries, caches and rate limiters. dict_ops.py and batches.py have the operations."""
+
 from __future__ import annotations
 
 import threading
@@ -31,10 +32,12 @@ class _Values(ValuesView[Any]):
 
 
 class Dictionary(MutableMapping[Any, Any]):
-    """A mapping stored in the grid, which programs in all languages can share. Created by :meth:`mcomp.Grid.dict` and :meth:`mcomp.Grid.cache`.
+    """A mapping stored in the grid, which programs in all languages can share. Created by :meth:`mcomp.Grid.dict` and
+    :meth:`mcomp.Grid.cache`.
 
-    Values are str, bytes, int, float or anything JSON-serializable, up to 1 MiB. Reading returns a copy: to change a value, assign it again. Each method on
-    a single key takes effect atomically and once, even if a server dies. Methods that build a dictionary, such as copy() and ``|``, return a local dict.
+    Values are str, bytes, int, float or anything JSON-serializable, up to 1 MiB. Reading returns a copy: to change a
+    value, assign it again. Each method on a single key takes effect atomically and once, even if a server dies. Methods
+    that build a dictionary, such as copy() and ``|``, return a local dict.
     """
 
     __hash__ = object.__hash__  # lets the handle be a dict key or a set member
@@ -114,7 +117,8 @@ class Dictionary(MutableMapping[Any, Any]):
         return _Values(self)
 
     def scan(self, prefix: str | bytes = "", *, keys_only: bool = False) -> Iterator[Any]:
-        """Iterate over the (key, value) pairs whose key starts with ``prefix``, or with ``keys_only`` over these keys. The nodes do the filtering."""
+        """Iterate over the (key, value) pairs whose key starts with ``prefix``, or with ``keys_only`` over these keys.
+        The nodes do the filtering."""
         found = self._scan(keys_only, self._entries.encode_prefix(prefix))
         return (key for key, _ in found) if keys_only else found
 
@@ -127,26 +131,39 @@ class Dictionary(MutableMapping[Any, Any]):
         found: Entry | None = self._run(self._entries.entry(key))
         return found
 
-    def put(self, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False, if_present: bool = False, if_version: int | None = None,
-            keep_expiry: bool = False) -> bool:
+    def put(
+        self,
+        key: Any,
+        value: Any,
+        *,
+        expire: Duration | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | None = None,
+        keep_expiry: bool = False,
+    ) -> bool:
         """Store a value, which expires after ``expire`` seconds. Returns false if a condition prevented that.
 
-        ``if_version``: only if the entry still has this version from :meth:`entry`; 0 means that the key must be absent. ``keep_expiry``: an existing entry
-        keeps its expiry, and ``expire`` applies only to a new one.
+        ``if_version``: only if the entry still has this version from :meth:`entry`; 0 means that the key must be
+        absent. ``keep_expiry``: an existing entry keeps its expiry, and ``expire`` applies only to a new one.
         """
         found: bool = self._run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry))
         return found
 
     def delete(self, key: Any, *, if_version: int | None = None) -> bool:
-        """Remove the key, with ``if_version`` only if it still has this version. Returns true if an entry was removed."""
+        """Remove the key, with ``if_version`` only if it still has this version. Returns true if an entry was
+        removed."""
         found: bool = self._run(self._entries.remove(key, if_version))
         return found
 
-    def modify(self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None) -> Any:
-        """Atomically replace the value with ``function(value)``, and return that. For an absent key, the function gets a copy of ``default``.
+    def modify(
+        self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None
+    ) -> Any:
+        """Atomically replace the value with ``function(value)``, and return that. For an absent key, the function gets
+        a copy of ``default``.
 
-        If others change the key meanwhile, the function is called again, so it should have no side effects. Raises :class:`Conflict` if that goes on until
-        the timeout. The entry keeps its expiry unless ``expire`` is given.
+        If others change the key meanwhile, the function is called again, so it should have no side effects. Raises
+        :class:`Conflict` if that goes on until the timeout. The entry keeps its expiry unless ``expire`` is given.
         """
         change, granted = Modification(self._entries, key, default, expire), threading.Event()
         with change.lock(granted.set) as lock:
@@ -159,14 +176,17 @@ class Dictionary(MutableMapping[Any, Any]):
                 back_off(change.retry_pause())
 
     def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
-        """Return a dict of those keys that exist, with their values. Takes one round trip for up to 1024 keys of each part. Not atomic as a whole."""
+        """Return a dict of those keys that exist, with their values. Takes one round trip for up to 1024 keys of each
+        part. Not atomic as a whole."""
         found: dict[Any, Any] = self._grid._steps(batches.get_many(self._entries, keys), None)
         return found
 
     def put_many(self, items: Pairs, *, expire: Duration | None = None) -> None:
-        """Store a mapping, or (key, value) pairs, in batches. Nothing is sent if any of them is invalid, but after another error some may be stored.
+        """Store a mapping, or (key, value) pairs, in batches. Nothing is sent if any of them is invalid, but after
+        another error some may be stored.
 
-        Like :meth:`Grid.write`, it raises :class:`Unavailable` if a connection is lost before the response, unless the grid has ``retry_writes``.
+        Like :meth:`Grid.write`, it raises :class:`Unavailable` if a connection is lost before the response, unless the
+        grid has ``retry_writes``.
         """
         self._grid._steps(batches.put_many(self._entries, items, expire), None)
 
@@ -176,8 +196,8 @@ class Dictionary(MutableMapping[Any, Any]):
         return found
 
     def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:
-        """Add to a number and return the sum. An absent key counts as 0, and ``expire`` applies only in that case. With ``if_present``, an absent key raises
-        KeyError instead."""
+        """Add to a number and return the sum. An absent key counts as 0, and
+        ``expire`` applies only in that case. With ``if_present``, an absent key raises KeyError instead."""
         return self._run(self._entries.add(key, delta, expire, if_present))
 
     def ttl(self, key: Any) -> float | None:
@@ -224,12 +244,16 @@ class Limiter:
 
     def allow(self, key: Any, count: int = 1) -> Allowance:
         """Count ``count`` requests for the key, if the limit allows them."""
-        found: Allowance = self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
+        found: Allowance = self._grid._steps_within(
+            self._entries.allow(key, count, self._limit, self._per, self._strict), None
+        )
         return found
 
     def peek(self, key: Any, count: int = 1) -> Allowance:
         """Return whether :meth:`allow` would succeed now. Nothing is counted, so ``left`` still includes ``count``."""
-        found: Allowance = self._grid._steps_within(self._entries.peek(key, count, self._limit, self._per, self._strict), None)
+        found: Allowance = self._grid._steps_within(
+            self._entries.peek(key, count, self._limit, self._per, self._strict), None
+        )
         return found
 
     def reset(self, key: Any) -> None:
@@ -240,33 +264,53 @@ class Limiter:
 class DictMixin:
     """Mixin that adds dict(), cache() and limiter() to :class:`mcomp.Grid`."""
 
-    def dict(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
-             serializer: Serializer | None = None) -> Dictionary:
+    def dict(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        expire: Duration | None = None,
+        keys: type = str,
+        nodes: int | str = 1,
+        serializer: Serializer | None = None,
+    ) -> Dictionary:
         """Return the dictionary with this name, which is created on first use::
 
             sessions = grid.dict("sessions")
             sessions["ana"] = {"cart": [3, 7]}
             sessions.add("visits", 1)
 
-        It grows as needed. ``size``: its initial size, in bytes or as "1GiB". ``expire``: lifetime in seconds of the entries stored through this object.
-        ``keys``: str or bytes. ``nodes``: partition a new dictionary over this many nodes, or "all", for more speed. Programs that open it later detect this.
-        ``serializer``: a :class:`Serializer` for the values, such as the module ``pickle``. Use pickle only if you trust all who can write to the dictionary.
+        It grows as needed. ``size``: its initial size, in bytes or as "1GiB". ``expire``: lifetime in seconds of the
+        entries stored through this object. ``keys``: str or bytes. ``nodes``: partition a new dictionary over this many
+        nodes, or "all", for more speed. Programs that open it later detect this.
+        ``serializer``: a :class:`Serializer` for the values, such as the module ``pickle``. Use pickle only if you
+        trust all who can write to the dictionary.
         """
         return Dictionary(self, DictOps(self, name, False, size, expire, keys, nodes, serializer))
 
-    def cache(self, name: str, size: Size | None = None, *, expire: Duration | None = None, keys: type = str, nodes: int | str = 1,
-              serializer: Serializer | None = None) -> Dictionary:
+    def cache(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        expire: Duration | None = None,
+        keys: type = str,
+        nodes: int | str = 1,
+        serializer: Serializer | None = None,
+    ) -> Dictionary:
         """Like :meth:`dict`, but when it is full, it evicts entries that are rarely read."""
         return Dictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
-    def limiter(self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False) -> Limiter:
+    def limiter(
+        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False
+    ) -> Limiter:
         """A rate limit of ``limit`` in ``per`` seconds, for each key::
 
             answer = grid.limiter("logins", 10, per=60).allow(address)
             if not answer:
                 sys.exit(f"try again in {answer.retry_after} s")
 
-        With ``strict``, at most ``limit`` are allowed in any period. Otherwise it is a token bucket: ``limit`` is the average rate, and up to twice as many
-        may be allowed within one period.
+        With ``strict``, at most ``limit`` are allowed in any period. Otherwise it is a token bucket: ``limit`` is the
+        average rate, and up to twice as many may be allowed within one period.
         """
         return Limiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)

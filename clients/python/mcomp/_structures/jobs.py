@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Jobs and job queues of the blocking interface, and what asyncio shares with them; see docs/use/jobs.md."""
+
 from __future__ import annotations
 
 import math
@@ -15,15 +16,31 @@ from .._data import regions
 from .._data.regions import Steps
 from ..errors import Error, FailedPrecondition
 from .leases import DONE, UNUSED, Ending, Lease, is_failure
-from .queue_ops import ATTEMPTS, FAILED, LEASE_S, MAX_PAUSE_S, PAUSE_S, TAKEN, JobCounts, Key, QueueOps, encode_error, encode_key, retry_fields, retry_policy
+from .queue_ops import (
+    ATTEMPTS,
+    FAILED,
+    LEASE_S,
+    MAX_PAUSE_S,
+    PAUSE_S,
+    TAKEN,
+    JobCounts,
+    Key,
+    QueueOps,
+    encode_error,
+    encode_key,
+    retry_fields,
+    retry_policy,
+)
 from .schedule import Schedule
 from .values import Serializer, decode_text
 from .waits import OUTAGE, Wait, back_off
 
 
 def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
-    """Cleans up after a take that raised an exception. Returns the seconds to sleep before the next one, or raises the exception."""
-    was_cancelled = lease.is_cancelled  # the renewer thread cancels a take if the event loop is blocked or the grid is being closed
+    """Cleans up after a take that raised an exception. Returns the seconds to sleep before the next one, or raises the
+    exception."""
+    # the renewer thread cancels a take if the event loop is blocked or the grid is being closed
+    was_cancelled = lease.is_cancelled
     lease.hand_over(UNUSED)
     if not isinstance(error, Error):
         raise error
@@ -34,7 +51,8 @@ def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
 
 
 def is_exit(error: BaseException | None) -> bool:
-    """Returns whether an exception ends the worker and not only its job: an exit, an interrupt, a cancellation, or the closing of a generator."""
+    """Returns whether an exception ends the worker and not only its job: an exit, an interrupt, a cancellation, or the
+    closing of a generator."""
     return error is not None and not isinstance(error, Exception)
 
 
@@ -62,13 +80,18 @@ class BaseJob:
         self.number: int = job.number  #: jobs are numbered from 1, in the order in which they were put
         self.attempts: int = job.attempts  #: how often the job has been taken, including this time
         self.token: int = job.token
-        self.state: str = "taken" if lease else _state_name(job)  #: "waiting", "delayed", "taken" or "failed", when this object was created
-        self.key: Key | None = decode_text(job.key) or None  #: the key passed to put(), if the job was looked up or listed
-        self.error: str | None = job.error.decode(errors="replace") or None  #: why a failed job's last attempt failed, if that is known
-        self.failed_at: float | None = job.failed_at_ms / 1000 or None  #: when the job failed, like time.time(), if that is known
+        # : "waiting", "delayed", "taken" or "failed", when this object was created
+        self.state: str = "taken" if lease else _state_name(job)
+        # : the key passed to put(), if the job was looked up or listed
+        self.key: Key | None = decode_text(job.key) or None
+        # : why a failed job's last attempt failed, if that is known
+        self.error: str | None = job.error.decode(errors="replace") or None
+        # : when the job failed, like time.time(), if that is known
+        self.failed_at: float | None = job.failed_at_ms / 1000 or None
         try:
             self._data = steps.codec.decode(job.value)
-        except FailedPrecondition as error:  # raised later, in the `with` block, so that the job fails and not its worker
+        except FailedPrecondition as error:
+            # raised later, in the `with` block, so that the job fails and not its worker
             self._load_error = str(error)
         self._ended = False  # true once the job is done or returned
         self._block_pid = os.getpid()  # the process that entered the job's `with` block
@@ -99,7 +122,8 @@ class BaseJob:
             self._lease.forget()
 
     def _end(self, ending: Ending) -> Steps[bool]:
-        """Completes or requeues the job. Returns false if another worker has it. If this is interrupted, the caller must call _hand_over()."""
+        """Completes or requeues the job. Returns false if another worker has it. If this is interrupted, the caller
+        must call _hand_over()."""
         if self._lease is not None:
             self._lease.ending = ending
         found = yield from self._steps.change(ending.kind, self.number, self.token, ending.fields)
@@ -113,7 +137,8 @@ class BaseJob:
             self._lease.hand_over(ending)
 
     def _block_ending(self, error: BaseException | None) -> Ending | None:
-        """Returns the step that finishes the job when its `with` block exits, or None if there is nothing to do. Logs an exception from the block."""
+        """Returns the step that finishes the job when its `with` block exits, or None if there is nothing to do. Logs
+        an exception from the block."""
         if self._block_pid != os.getpid():
             return None
         if isinstance(error, Exception):
@@ -124,39 +149,53 @@ class BaseJob:
             return UNUSED
         if error is None:
             return DONE
-        if is_failure(error) or isinstance(error, GeneratorExit):  # a generator cannot see whether its consumer has failed
-            return Ending("job_retry", {"delay_ms": self._steps.retries.delay_ms(self.attempts), "error": encode_error(error)})
+        # a generator cannot see whether its consumer has failed
+        if is_failure(error) or isinstance(error, GeneratorExit):
+            return Ending(
+                "job_retry", {"delay_ms": self._steps.retries.delay_ms(self.attempts), "error": encode_error(error)}
+            )
         return UNUSED
 
     def _suppresses(self, error: BaseException | None) -> bool:
-        """Returns true if a `with` block swallows this exception. A child forked inside the block must not continue as a worker."""
+        """Returns true if a `with` block swallows this exception. A child forked inside the block must not continue as
+        a worker."""
         return isinstance(error, Exception) and self._block_pid == os.getpid()
 
     def _may_interrupt(self) -> bool:
-        """Returns true if the worker is to interrupt the `with` block. A job that is done already would lose the rest of its work."""
+        """Returns true if the worker is to interrupt the `with` block. A job that is done already would lose the rest
+        of its work."""
         return self._is_overdue and self._block_owner is not None and not self._is_interrupted and not self._ended
 
     def _abandon(self, error: BaseException | None) -> None:
-        """Leaves it to the renewer thread to finish the job, because the grace period ended while the `with` block was being left."""
+        """Leaves it to the renewer thread to finish the job, because the grace period ended while the `with` block was
+        being left."""
         self._hand_over(DONE if error is None else UNUSED)
 
     def _block_wait(self, error: BaseException | None) -> tuple[Wait, float | None]:
-        """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A program that exits does not wait."""
+        """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A
+        program that exits does not wait."""
         if is_exit(error) or self._is_overdue:
             return Wait(0, self._steps.region), self._grid._options.connect_timeout
         return Wait(math.inf, self._steps.region), None
 
     def _warn_if_lost(self, found: bool, ending: Ending, waiting: Wait) -> None:
         if ending is DONE and not found:
-            cause = "its worker had stopped" if self._is_overdue else "its node was away" if waiting.had_outage else "its lease had ended"
+            cause = (
+                "its worker had stopped"
+                if self._is_overdue
+                else "its node was away"
+                if waiting.had_outage
+                else "its lease had ended"
+            )
             logger().warning("%r was done, but %s, so another worker may do it again", self, cause)
 
 
 # ---- blocking interface ----
 
+
 class Job(BaseJob):
-    """A job that this process has taken. Leaving its ``with`` block marks it done. If the block raises an exception, that is logged and suppressed, and the
-    job is retried later."""
+    """A job that this process has taken. Leaving its ``with`` block marks it done. If the block raises an exception,
+    that is logged and suppressed, and the job is retried later."""
 
     def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
         try:
@@ -172,17 +211,18 @@ class Job(BaseJob):
             self._hand_over(ending)
 
     def done(self) -> bool:
-        """Remove the job. Returns false if the lease had expired and another worker got the job. After a timeout or an interrupt, the library keeps trying
-        in the background."""
+        """Remove the job. Returns false if the lease had expired and another worker got the job. After a timeout or an
+        interrupt, the library keeps trying in the background."""
         return self._finish(DONE, Wait(0, self._steps.region))
 
     def retry(self, delay: Duration = 0, *, error: str | BaseException | None = None) -> bool:
-        """Return the job to the queue, to be taken again after ``delay`` seconds. If this was its last attempt, it has failed, and keeps the first 1000 bytes
-        of ``error``. A failed job starts over. Otherwise like done()."""
+        """Return the job to the queue, to be taken again after ``delay`` seconds. If this was its last attempt, it has
+        failed, and keeps the first 1000 bytes of ``error``. A failed job starts over. Otherwise like done()."""
         return self._finish(Ending("job_retry", retry_fields(delay, error)), Wait(0, self._steps.region))
 
     def _interrupt(self, frame: FrameType | None) -> None:
-        """Raises KeyboardInterrupt if the job is overdue and this thread is in its `with` block. Called by a signal handler, with the interrupted frame."""
+        """Raises KeyboardInterrupt if the job is overdue and this thread is in its `with` block. Called by a signal
+        handler, with the interrupted frame."""
         if frame is not None and frame.f_code in (Job.__enter__.__code__, Job.__exit__.__code__):
             return  # __exit__() could not catch the exception. The signal is repeated
         if self._may_interrupt() and self._block_owner == threading.get_ident():
@@ -212,7 +252,8 @@ class Job(BaseJob):
             try:
                 self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error) and not self._is_overdue:  # an error from finishing the job must not replace the exit or the interrupt
+                # an error from finishing the job must not replace the exit or the interrupt
+                if not is_exit(error) and not self._is_overdue:
                     raise
 
 
@@ -226,9 +267,11 @@ class Queue:
         return f"<mcomp.Queue {self._steps.name}>"
 
     def put(self, value: Any, *, delay: Duration = 0, key: Key | None = None) -> int:
-        """Add a job that becomes available after ``delay`` seconds, and return its number. Accepts the same values as dictionaries.
+        """Add a job that becomes available after ``delay`` seconds, and return its number. Accepts the same values as
+        dictionaries.
 
-        If a job with the same ``key`` is waiting, delayed or taken, nothing is added, and that job's number is returned."""
+        If a job with the same ``key`` is waiting, delayed or taken, nothing is added, and that job's number is
+        returned."""
         number: int = self._grid._steps_within(self._steps.put(value, delay, key), None)[0]
         return number
 
@@ -238,19 +281,22 @@ class Queue:
         return found
 
     def put_periodic(self, key: Key, value: Any, every: Duration) -> tuple[bool, float]:
-        """Add a job unless one with this key was added in the current period of ``every`` seconds. Returns whether it was added, and the seconds until the
-        next period."""
-        found: tuple[bool, float] = self._grid._steps_within(self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None)
+        """Add a job unless one with this key was added in the current period of ``every`` seconds. Returns whether it
+        was added, and the seconds until the next period."""
+        found: tuple[bool, float] = self._grid._steps_within(
+            self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None
+        )
         return found
 
     def schedule(self, key: Key, value: Any, every: Duration) -> Schedule:
-        """Call :meth:`put_periodic` now and in each period, from a daemon thread, until the returned schedule is stopped or the grid is closed. However many
-        processes do this, each period gets one job. Periods that pass during an outage get none."""
+        """Call :meth:`put_periodic` now and in each period, from a daemon thread, until the returned schedule is
+        stopped or the grid is closed. However many processes do this, each period gets one job. Periods that pass
+        during an outage get none."""
         return Schedule(self._steps, self._steps.periodic_fields(key, value, every))
 
     def get(self, job: int | Key) -> Job | None:
-        """Return the job with this number, or the newest one with this key, without taking it. Returns None if there is none, for example because it is
-        done."""
+        """Return the job with this number, or the newest one with this key, without taking it. Returns None if there is
+        none, for example because it is done."""
         found = self._grid._steps_within(self._steps.get(job), None)
         return None if found is None else Job(self._grid, self._steps, found)
 
@@ -260,7 +306,8 @@ class Queue:
         return found
 
     def take(self, wait: Duration = 0) -> Job | None:
-        """Take the next job, or return None if there is none within ``wait`` seconds. Also waits that long for a node that is down."""
+        """Take the next job, or return None if there is none within ``wait`` seconds. Also waits that long for a node
+        that is down."""
         waiting = Wait(max(to_seconds(wait), 0), self._steps.region)
         while True:
             lease = Lease(self._steps)
@@ -273,7 +320,12 @@ class Queue:
 
     def _take_once(self, lease: Lease, wait: float) -> Job | None:
         grid = self._grid
-        found = regions.run(self._steps.take(wait), lambda call, timeout: grid._run(lease.track(call), timeout), wait + grid._options.timeout, for_all=True)
+        found = regions.run(
+            self._steps.take(wait),
+            lambda call, timeout: grid._run(lease.track(call), timeout),
+            wait + grid._options.timeout,
+            for_all=True,
+        )
         if found is not None:
             return Job(grid, self._steps, found, lease)
         lease.forget()
@@ -297,13 +349,15 @@ class Queue:
         return [Job(self._grid, self._steps, job) for job in self._grid._steps(self._steps.failed(), None)]
 
     def failed_page(self, limit: int = 100, cursor: int | None = None) -> tuple[list[Job], int | None]:
-        """Return up to ``limit`` failed jobs, and the cursor of the next page, which is None after the last. The pages are in no particular order, and the
-        last may be empty. Servers of release 0.3 may return more than ``limit`` jobs."""
+        """Return up to ``limit`` failed jobs, and the cursor of the next page, which is None after the last. The pages
+        are in no particular order, and the last may be empty. Servers of release 0.3 may return more than ``limit``
+        jobs."""
         jobs, cursor = self._grid._steps(self._steps.failed_page(limit, cursor), None)
         return [Job(self._grid, self._steps, job) for job in jobs], cursor
 
     def retry_failed(self) -> int:
-        """Let all failed jobs start over, and return how many. A job that fails again meanwhile is not retried twice."""
+        """Let all failed jobs start over, and return how many. A job that fails again meanwhile is not retried
+        twice."""
         count: int = self._grid._steps(self._steps.change_failed("job_retry"), None)
         return count
 
@@ -316,8 +370,18 @@ class Queue:
 class QueueMixin:
     """Mixin that adds jobs() to :class:`mcomp.Grid`."""
 
-    def jobs(self, name: str, size: Size | None = None, *, attempts: int = ATTEMPTS, lease: Duration = LEASE_S, pause: Duration = PAUSE_S,
-             backoff: float = 1, max_pause: Duration = MAX_PAUSE_S, serializer: Serializer | None = None) -> Queue:
+    def jobs(
+        self,
+        name: str,
+        size: Size | None = None,
+        *,
+        attempts: int = ATTEMPTS,
+        lease: Duration = LEASE_S,
+        pause: Duration = PAUSE_S,
+        backoff: float = 1,
+        max_pause: Duration = MAX_PAUSE_S,
+        serializer: Serializer | None = None,
+    ) -> Queue:
         """Return the job queue with this name, which is created on first use::
 
             mails = grid.jobs("mails")
@@ -326,8 +390,11 @@ class QueueMixin:
                 with job:
                     send(job.data)
 
-        ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only to a new queue. ``lease``: seconds
-        until the job of a dead worker becomes available again. ``pause``: seconds until a job is retried after its worker raised an exception.
-        ``backoff``: if above 1, the pause grows by this factor with each attempt, up to ``max_pause``, and is shortened at random by up to half.
+        ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only
+        to a new queue. ``lease``: seconds until the job of a dead worker becomes available again. ``pause``: seconds
+        until a job is retried after its worker raised an exception. ``backoff``: if above 1, the pause grows by this
+        factor with each attempt, up to ``max_pause``, and is shortened at random by up to half.
         """
-        return Queue(self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer))
+        return Queue(
+            self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer)
+        )

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Queues the modify() calls of one grid object on the same key, which would otherwise keep invalidating each other's attempts.
+"""Queues the modify() calls of one grid object on the same key, which would otherwise keep invalidating each other's
+attempts.
 
-The locks are only an optimization: one that is held for too long is ignored, and so is one that is still held at the caller's deadline.
+The locks are only an optimization: one that is held for too long is ignored, and so is one that is still held at the
+caller's deadline.
 """
+
 from __future__ import annotations
 
 import time
@@ -17,7 +20,8 @@ if TYPE_CHECKING:
 
 
 class KeyLock:
-    """One call's place in the queue of a key, held during a ``with`` block. `on_grant` is called when the wait is over."""
+    """One call's place in the queue of a key, held during a ``with`` block. `on_grant` is called when the wait is
+    over."""
 
     table = LineLocks()  # each key's hash stands for a line
 

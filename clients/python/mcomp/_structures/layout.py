@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Locates the parts of a structure, and maps keys to them. See "Dictionaries on several nodes" and "Split dictionaries" in docs/reference/protocol.md."""
+"""Locates the parts of a structure, and maps keys to them. See "Dictionaries on several nodes" and "Split dictionaries"
+in docs/reference/protocol.md."""
+
 from __future__ import annotations
 
 import bisect
@@ -15,21 +17,30 @@ Hashes = tuple[int, int]  # the first and the last hash of a part's keys
 
 
 def equal_range(number: int, parts: int) -> Hashes:
-    """Returns the hashes of part `number` of a dictionary that was created with `parts` parts, and has never been split."""
+    """Returns the hashes of part `number` of a dictionary that was created with `parts` parts, and has never been
+    split."""
     return -(-number * HASHES // parts), -(-(number + 1) * HASHES // parts) - 1
 
 
 def toggle_id(seed_or_id: int, info: RegionInfo) -> int:
-    """Converts a dictionary's seed to the id of the part in this region, or that id back to the seed. Without a hash range, both are the same."""
+    """Converts a dictionary's seed to the id of the part in this region, or that id back to the seed. Without a hash
+    range, both are the same."""
     first, last = info._hashes or (0, 0)
     return seed_or_id ^ (first << 32 | last)
 
 
 def list_split_parts(name: str, regions: Iterable[RegionInfo]) -> list[RegionInfo]:
-    """Returns the regions of the split dictionary whose first region has this name, sorted by hash range. Raises DataLoss."""
-    parts = sorted((info._hashes, info.place, info) for info in regions if info._hashes and name in (info.name, parent_dictionary(info)))
+    """Returns the regions of the split dictionary whose first region has this name, sorted by hash range. Raises
+    DataLoss."""
+    parts = sorted(
+        (info._hashes, info.place, info)
+        for info in regions
+        if info._hashes and name in (info.name, parent_dictionary(info))
+    )
     if [first for (first, _), _, _ in parts] + [HASHES] != [0] + [last + 1 for (_, last), _, _ in parts]:
-        raise DataLoss(f"the parts of {name} in the region directory do not cover each key once: drop it, and then restore it by name from a snapshot")
+        raise DataLoss(
+            f"the parts of {name} in the region directory do not cover each key once: drop it, and then restore it by name from a snapshot"
+        )
     return [info for _, _, info in parts]
 
 
@@ -39,7 +50,10 @@ class PartLocation:
     def __init__(self, info: RegionInfo, part_id: int, hashes: Hashes = (0, HASHES - 1)) -> None:
         self.info, self.address, self.length, self.id = info, info.address, info.length, part_id
         self.first, self.last = info._hashes or hashes
-        self.field = wire.field(b"\x0a", wire.MESSAGES["mcomp.v1.Part"](address=info.address, length=info.length, id=part_id).SerializeToString())
+        self.field = wire.field(
+            b"\x0a",
+            wire.MESSAGES["mcomp.v1.Part"](address=info.address, length=info.length, id=part_id).SerializeToString(),
+        )
 
 
 class Layout:

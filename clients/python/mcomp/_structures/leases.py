@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Leases of the jobs that this process holds, for both interfaces.
 
-A lease is tracked from before its take is sent until its job has ended, so that no exception can leave a job without an owner. One thread for each queue in use
-renews the leases, and finishes what the program could not: it returns a job that arrived for an interrupted take, and repeats an interrupted done() or retry().
-The thread has its own connections, so it depends neither on an event loop nor on a free session."""
+A lease is tracked from before its take is sent until its job has ended, so that no exception can leave a job without an
+owner. One thread for each queue in use renews the leases, and finishes what the program could not: it returns a job
+that arrived for an interrupted take, and repeats an interrupted done() or retry(). The thread has its own connections,
+so it depends neither on an event loop nor on a free session."""
+
 from __future__ import annotations
 
 import atexit
@@ -79,7 +81,8 @@ class Lease:
     number = token = 0  # identify the job; 0 until one is known
     attempts = 0  # of the job, once the application has it
     plan: StepPlan | None = None  # the take's transaction, while its outcome is unknown
-    job: weakref.ref[Any] | None = None  # set when the application gets the job. Renewal stops if the job is garbage collected
+    # set when the application gets the job. Renewal stops if the job is garbage collected
+    job: weakref.ref[Any] | None = None
     ending: Ending | None = None  # the step with which the application wants to complete or requeue the job
     is_handed_over = False  # true if the renewer thread must send that step
     is_cancelled = False  # true if the take was cancelled at the node
@@ -150,7 +153,11 @@ class Lease:
         share, name = plan.share, plan.name
 
         def send(kind: int) -> Any:
-            return grid._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
+            return grid._run(
+                Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result),
+                timeout,
+            )
+
         # abort first: a Resolve alone would wait for the request on the take's own connection
         if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:
             outcome = send(wire.RESOLVE)
@@ -170,7 +177,9 @@ class Lease:
     def renew(self, grid: Grid) -> None:
         """Extends the lease, or forgets it if the job is lost."""
         now = time.monotonic()
-        if not grid._steps_within(self.steps.change("job_keep", self.number, self.token, {"lease_ms": self.steps.lease_ms}), None):
+        if not grid._steps_within(
+            self.steps.change("job_keep", self.number, self.token, {"lease_ms": self.steps.lease_ms}), None
+        ):
             self.forget()
         self.renewed_at = now
 
@@ -180,7 +189,8 @@ class _Renewer:
 
     def __init__(self, key: tuple[int, str, int], steps: QueueOps) -> None:
         self.key, self.steps = key, steps
-        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # seconds between checks; a lease is renewed once it is this old
+        # seconds between checks; a lease is renewed once it is this old
+        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2
         self.leases: set[Lease] = set()
         self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
         threading.Thread(target=self._run, name="mcomp-jobs", daemon=True).start()
@@ -219,7 +229,8 @@ class _Renewer:
         if not lease.number and self._is_loop_blocked(lease, now):
             lease.resolve(grid, timeout)
         if lease.job is not None and lease.job() is None:
-            if now > lease.renewed_at + self.steps.lease:  # keep the lease until it expires, so that close() can still return the job
+            # keep the lease until it expires, so that close() can still return the job
+            if now > lease.renewed_at + self.steps.lease:
                 lease.forget()
         elif lease.number and now >= lease.renewed_at + self.interval:
             lease.renew(grid)
@@ -234,8 +245,10 @@ class _Renewer:
         return now >= lease.pinged_at + self.interval
 
     def return_jobs(self, has_failed: bool) -> None:
-        """Ends all leases from the calling thread. Stops at the first error; the remaining jobs become available when their leases expire."""
-        leases = sorted(list(self.leases), key=lambda lease: lease.number)  # cancel takes first, or they would get the returned jobs
+        """Ends all leases from the calling thread. Stops at the first error; the remaining jobs become available when
+        their leases expire."""
+        # cancel takes first, or they would get the returned jobs
+        leases = sorted(list(self.leases), key=lambda lease: lease.number)
         self.leases.difference_update(leases)
         self.alarm.put(None)
         with self.steps.grid._open_blocking_copy() as grid:
@@ -243,7 +256,10 @@ class _Renewer:
                 for lease in leases:
                     ending = UNUSED
                     if has_failed and lease.job is not None:
-                        ending = Ending("job_retry", {"delay_ms": lease.steps.retries.delay_ms(lease.attempts), "error": CRASH_ERROR})
+                        ending = Ending(
+                            "job_retry",
+                            {"delay_ms": lease.steps.retries.delay_ms(lease.attempts), "error": CRASH_ERROR},
+                        )
                     lease.end(grid, lease.ending or ending, grid._options.connect_timeout)
             except Error:
                 pass
@@ -277,7 +293,8 @@ def _register(lease: Lease) -> _Renewer:
 
 
 def is_failure(error: BaseException | None) -> bool:
-    """Returns whether an exception counts as a failed attempt. An interrupt, a cancellation, and an exit with 0 or the code of a signal do not."""
+    """Returns whether an exception counts as a failed attempt. An interrupt, a cancellation, and an exit with 0 or the
+    code of a signal do not."""
     if isinstance(error, SystemExit):
         return 0 < error.code % 256 <= 128 if isinstance(error.code, int) else error.code is not None
     return isinstance(error, Exception)
@@ -303,7 +320,8 @@ def return_jobs(grid: object, has_failed: bool) -> None:
 
 
 def flush_leases(leases: list[Lease]) -> None:
-    """Ends leases that were handed over, without waiting for their renewer threads, which keep trying after an error. Blocks."""
+    """Ends leases that were handed over, without waiting for their renewer threads, which keep trying after an error.
+    Blocks."""
     for lease in leases:
         if lease.is_tracked() and lease.ending is not None:
             with lease.steps.grid._open_blocking_copy() as grid, contextlib.suppress(Error):
@@ -321,7 +339,8 @@ def _on_exit() -> None:
 
 
 def _on_child_exit() -> None:
-    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):  # other threads may still be working on jobs
+    # other threads may still be working on jobs
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
         _return_all_jobs(is_failing())
 
 

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Event logs; see docs/use/logs.md. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
+"""Event logs; see docs/use/logs.md. Operations are generators of calls, so that the blocking and the asyncio interface
+share them."""
+
 from __future__ import annotations
 
 import math
@@ -39,7 +41,8 @@ class LogOps(Structure):
 
     def __init__(self, grid: Any, name: str, size: Size | None, serializer: Serializer | None) -> None:
         super().__init__(grid, LOG_PREFIX, name, size, {"log": {}}, serializer)
-        self.position = 0, 0  # (number, time_ms) of the last entry read, so that a later read that resumes there is verified too
+        # (number, time_ms) of the last entry read, so that a later read that resumes there is verified too
+        self.position = 0, 0
 
     def check_state(self, found: Any) -> Any:
         if not found.HasField("log"):
@@ -58,7 +61,8 @@ class LogOps(Structure):
 
 
 class _Reader:
-    """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or restored."""
+    """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or
+    restored."""
 
     def __init__(self, events: LogOps, after: int, wait: Duration | None) -> None:
         if not 0 <= after < 1 << 64:
@@ -81,7 +85,12 @@ class _Reader:
         end = time.monotonic() + seconds
 
         def build_request() -> dict[str, Any]:  # the wait does not start over when the log moves
-            return {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": math.ceil(max(0.0, min(seconds, end - time.monotonic())) * 1000)}
+            return {
+                "after": self.after,
+                "after_time_ms": self.time_ms,
+                "wait_ms": math.ceil(max(0.0, min(seconds, end - time.monotonic())) * 1000),
+            }
+
         try:
             found = yield from self.events.query(wire.LOG_READ, build_request, seconds > 0)
         except OutOfRange:
@@ -99,7 +108,9 @@ class _Reader:
         try:
             return LogEntry(entry.number, entry.time_ms / 1000, self.events.codec.decode(entry.value))
         except FailedPrecondition as error:
-            raise FailedPrecondition(f"entry {entry.number} of {self.events.name}: {error}, or skip it with after={entry.number}") from error.__cause__
+            raise FailedPrecondition(
+                f"entry {entry.number} of {self.events.name}: {error}, or skip it with after={entry.number}"
+            ) from error.__cause__
 
     def restart_wait(self) -> None:
         """Starts the wait for the next entry."""
@@ -107,7 +118,8 @@ class _Reader:
 
 
 class Log:
-    """An event log in the grid. Created by :meth:`mcomp.Grid.log`. Any number of programs may append, and every reader sees all entries."""
+    """An event log in the grid. Created by :meth:`mcomp.Grid.log`. Any number of programs may append, and every reader
+    sees all entries."""
 
     def __init__(self, grid: Any, events: LogOps) -> None:
         self._grid, self._events = grid, events
@@ -116,16 +128,17 @@ class Log:
         return f"<mcomp.Log {self._events.name}>"
 
     def append(self, value: Any) -> int:
-        """Append an entry of up to 60,000 bytes and return its number. Accepts the same values as dictionaries. A full log discards its oldest entries."""
+        """Append an entry of up to 60,000 bytes and return its number. Accepts the same values as dictionaries. A full
+        log discards its oldest entries."""
         number: int = self._grid._steps_within(self._events.append(value), None)
         return number
 
     def read(self, after: int = 0, *, wait: Duration | None = None) -> Iterator[LogEntry]:
-        """Yield the entries after number ``after``, the oldest first, then wait for new ones. Stops when none arrives for ``wait`` seconds: 0 does not wait,
-        and None waits forever. Also waits that long for a node that is down.
+        """Yield the entries after number ``after``, the oldest first, then wait for new ones. Stops when none arrives
+        for ``wait`` seconds: 0 does not wait, and None waits forever. Also waits that long for a node that is down.
 
-        If the first number is not ``after + 1``, the entries in between were overwritten. Raises :class:`OutOfRange` if the log was dropped or restored and
-        no longer has the last entry read.
+        If the first number is not ``after + 1``, the entries in between were overwritten. Raises :class:`OutOfRange` if
+        the log was dropped or restored and no longer has the last entry read.
         """
         reader = _Reader(self._events, after, wait)
         while not reader.is_over:
@@ -158,6 +171,7 @@ class AsyncLog:
     async def read(self, after: int = 0, *, wait: Duration | None = None) -> AsyncIterator[LogEntry]:
         """Like :meth:`mcomp.Log.read`."""
         import asyncio  # imported lazily, since it is slow to load
+
         reader = _Reader(self._events, after, wait)
         while not reader.is_over:
             try:
@@ -187,7 +201,8 @@ class LogMixin:
             for entry in orders.read(after=seen):
                 print(entry.number, entry.data)
 
-        ``size``: size of a new log, in bytes or as "1GiB". It retains as many of the newest entries as fit. ``serializer``: as for :meth:`dict`.
+        ``size``: size of a new log, in bytes or as "1GiB". It retains as many of the newest entries as fit.
+        ``serializer``: as for :meth:`dict`.
         """
         return Log(self, LogOps(self, name, size, serializer))
 

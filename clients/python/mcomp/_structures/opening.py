@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Opens the parts of a dictionary, job queue or log, and creates those that are missing. docs/reference/protocol.md has the rules."""
+"""Opens the parts of a dictionary, job queue or log, and creates those that are missing. docs/reference/protocol.md has
+the rules."""
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
@@ -30,14 +32,15 @@ def _range_options(info: RegionInfo) -> dict[str, int]:
 
 
 class Opener:
-    """One attempt to open a structure. With `count`, the nodes count the contents. `suspects` has hashes whose parts must be opened even if the dictionary
-    is split, since they may be missing."""
+    """One attempt to open a structure. With `count`, the nodes count the contents. `suspects` has hashes whose parts
+    must be opened even if the dictionary is split, since they may be missing."""
 
     def __init__(self, structure: Structure, count: bool, suspects: set[int]) -> None:
         self.structure, self.grid, self.count, self.suspects = structure, structure.grid, count, suspects
         self.seen = dict(self.grid._options.region_epochs)  # the nodes' epochs, copied before the directory is read
         self.regions: dict[str, RegionInfo] = {}
-        self.expected_bytes: dict[str, int] = {}  # OpenPart.expected_bytes for the regions that this attempt has created
+        # OpenPart.expected_bytes for the regions that this attempt has created
+        self.expected_bytes: dict[str, int] = {}
 
     def open(self) -> Steps[tuple[Layout, Any] | None]:
         """Returns the layout and the state, or None if a region has changed meanwhile."""
@@ -68,7 +71,9 @@ class Opener:
             if info.name == self.structure.region:
                 found = yield from self._open_first()
             else:
-                found = (yield from self._send(info, 0)) or (yield from self._create_later(info, (yield from self._open_first())))
+                found = (yield from self._send(info, 0)) or (
+                    yield from self._create_later(info, (yield from self._open_first()))
+                )
             ids[info.name], seed = found.id, toggle_id(found.id, info)
             states.append(self.structure.check_state(found))
         for state in states[1:]:
@@ -76,10 +81,13 @@ class Opener:
         return Layout([PartLocation(info, ids.get(info.name, toggle_id(seed, info))) for info in parts]), states[0]
 
     def _find_region(self, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
-        """Returns a part's region, creating it if there is none. A later part has none until the dictionary's creator finishes."""
+        """Returns a part's region, creating it if there is none. A later part has none until the dictionary's creator
+        finishes."""
         if name not in self.regions:
             try:
-                self.regions[name], self.expected_bytes[name] = yield from create_region(self.structure, name, number, parent)
+                self.regions[name], self.expected_bytes[name] = yield from create_region(
+                    self.structure, name, number, parent
+                )
             except NotFound:
                 raise _Moved from None
             if self.regions[name]._hashes:
@@ -87,8 +95,10 @@ class Opener:
         info = self.regions[name]
         first, last = (address // self.grid.config.segment_size for address in (info.address, info.end - 1))
         if first != last:
-            raise FailedPrecondition(f"the region {name} extends from node {first} to node {last}, and it has to be on one: save the "
-                                     "region to a file, drop it, create it again with --node, and load the file")
+            raise FailedPrecondition(
+                f"the region {name} extends from node {first} to node {last}, and it has to be on one: save the "
+                "region to a file, drop it, create it again with --node, and load the file"
+            )
         return info
 
     def _open_first(self) -> Steps[Any]:
@@ -102,17 +112,21 @@ class Opener:
         return (yield from self._send(first, part_id, options))
 
     def _plan_first(self, first: RegionInfo) -> Steps[tuple[int, dict[str, Any]]]:
-        """Returns the id and options for creating a dictionary's missing first part. If its node has lost its memory, the later parts still belong to the
-        dictionary, so it gets their seed and count."""
+        """Returns the id and options for creating a dictionary's missing first part. If its node has lost its memory,
+        the later parts still belong to the dictionary, so it gets their seed and count."""
         part_id, options = 0, {**self.structure.options["dict"], **_range_options(first)}
         now = yield from regions.list_regions(self.grid.config)
         if first not in now:
             raise _Moved
-        later = [info for info in now if regions.parent_dictionary(info) == first.name and (info._hashes if first._hashes else info.id > first.id)]
+        later = [
+            info
+            for info in now
+            if regions.parent_dictionary(info) == first.name and (info._hashes if first._hashes else info.id > first.id)
+        ]
         if first._hashes:
             options["parts"] = 1
         elif later:
-            options["parts"] = 1 + max(int(info.name[len("dict-"):info.name.index("/")]) for info in later)
+            options["parts"] = 1 + max(int(info.name[len("dict-") : info.name.index("/")]) for info in later)
         for info in later:
             found = yield from self._send(info, 0)
             if found is not None:  # otherwise this part was lost too
@@ -125,14 +139,25 @@ class Opener:
         first = self.regions[self.structure.region]
         part_id = toggle_id(toggle_id(first_found.id, first), info)
         try:
-            return (yield from self._send(info, part_id, {"dict": {"cache": first_found.dict.options.cache, **_range_options(info)}}))
+            return (
+                yield from self._send(
+                    info, part_id, {"dict": {"cache": first_found.dict.options.cache, **_range_options(info)}}
+                )
+            )
         except NotFound:
-            raise FailedPrecondition(f"the region {info.name} is left from an earlier dictionary {self.structure.name}: run 'mcomp region drop "
-                                     f"{first.name}', which drops this one, too") from None
+            raise FailedPrecondition(
+                f"the region {info.name} is left from an earlier dictionary {self.structure.name}: run 'mcomp region drop "
+                f"{first.name}', which drops this one, too"
+            ) from None
 
     def _send(self, info: RegionInfo, part_id: int, create: dict[str, Any] | None = None) -> Steps[Any]:
-        """Sends OpenPart, with the options in `create` if the part may be created. Without them, returns None if the node does not find the part."""
-        fields = {"count": self.count, **create, "expected_bytes": self.expected_bytes.get(info.name, 0)} if create else {"count": self.count}
+        """Sends OpenPart, with the options in `create` if the part may be created. Without them, returns None if the
+        node does not find the part."""
+        fields = (
+            {"count": self.count, **create, "expected_bytes": self.expected_bytes.get(info.name, 0)}
+            if create
+            else {"count": self.count}
+        )
         try:
             found = yield from send_open(self.grid, info, self.seen, part_id, fields)
         except REGION_GONE_ERRORS:
@@ -145,7 +170,9 @@ class Opener:
             raise
         if (found.dict.options.hash_first, found.dict.options.hash_last) != (info._hashes or (0, 0)):
             yield from self._check_unchanged(info)
-            raise DataLoss(f"the region {info.name} holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it")
+            raise DataLoss(
+                f"the region {info.name} holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it"
+            )
         return found
 
     def _check_unchanged(self, info: RegionInfo) -> Steps[None]:

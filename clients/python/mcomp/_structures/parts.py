@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The base of dictionaries, job queues and logs. Each consists of parts: regions on a single node, which executes every step atomically.
+"""The base of dictionaries, job queues and logs. Each consists of parts: regions on a single node, which executes every
+step atomically.
 
 Operations are generators of calls, so that the blocking and the asyncio interface share them.
 """
+
 from __future__ import annotations
 
 import math
@@ -32,10 +34,12 @@ SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
 PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
-STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}  # protobuf tag of each kind of step
+# protobuf tag of each kind of step
+STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}
 
 
 # ---- arguments ----
+
 
 def milliseconds(duration: Duration | None) -> int:
     """Converts an expiry to milliseconds. None becomes 0, which means never."""
@@ -56,11 +60,18 @@ def check_integer(value: int, what: str, maximum: int) -> int:
 
 # ---- steps ----
 
+
 def pack_step(config: Config, kind: str, message: Message) -> bytes:
     """Returns a serialized Step without its Part field. Raises InvalidArgument if it does not fit into a request."""
-    step: bytes = wire.field(STEP_TAGS[kind], message) if isinstance(message, bytes) else Step(**{kind: message}).SerializeToString()
+    step: bytes = (
+        wire.field(STEP_TAGS[kind], message)
+        if isinstance(message, bytes)
+        else Step(**{kind: message}).SerializeToString()
+    )
     if len(step) > config.max_message:
-        raise InvalidArgument(f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Use 2MiB or more")
+        raise InvalidArgument(
+            f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Use 2MiB or more"
+        )
     return step
 
 
@@ -96,10 +107,11 @@ class StepShare(Share):
         if result.steps:
             self.found = result.steps[0]
             return True
-        length, at = wire.take_varint(result.answer, 0, len(result.answer))  # the response to a Resolve has the result in `answer`
+        # the response to a Resolve has the result in `answer`
+        length, at = wire.take_varint(result.answer, 0, len(result.answer))
         if at < 0 or at + length > len(result.answer):
             return False
-        self.found = wire.parse(StepResult, result.answer[at:at + length])
+        self.found = wire.parse(StepResult, result.answer[at : at + length])
         return True
 
 
@@ -128,14 +140,24 @@ class StepPlan(Plan):
 
 # ---- structures ----
 
+
 class Structure:
     """Base class for a dictionary, job queue or log, which is opened on first use."""
 
     nodes = 1  # number of parts for a newly created structure
 
-    def __init__(self, grid: Any, prefix: str, name: str, size: Size | None, options: dict[str, Any], serializer: Serializer | None = None) -> None:
+    def __init__(
+        self,
+        grid: Any,
+        prefix: str,
+        name: str,
+        size: Size | None,
+        options: dict[str, Any],
+        serializer: Serializer | None = None,
+    ) -> None:
         self.region = regions.check_name(prefix + name)
-        self.grid, self.name, self.options = grid, regions.shown_name(name), options  # options are the fields for OpenPart
+        # options are the fields for OpenPart
+        self.grid, self.name, self.options = grid, regions.shown_name(name), options
         self.length = to_bytes(size)
         if self.length is not None:
             if self.length < SIZE_MIN:
@@ -143,7 +165,8 @@ class Structure:
             self.length = max(self.length, LENGTH_MIN)
         self.codec = Codec(serializer)
         self.layout: Layout | None = None
-        self.suspects: set[int] = set()  # the first hashes of the parts on which a request has failed since they were last opened
+        # the first hashes of the parts on which a request has failed since they were last opened
+        self.suspects: set[int] = set()
 
     def read_state(self) -> Steps[Any]:
         """Returns the structure's current state, with its contents counted."""
@@ -161,12 +184,16 @@ class Structure:
                 return opened
 
     def check_state(self, found: Any) -> Any:
-        """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of structure."""
+        """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of
+        structure."""
         raise NotImplementedError
 
-    def query(self, kind: int, message: Message | Callable[[], Message], waits: bool = False, key: bytes = b"") -> Steps[Any]:
-        """Sends a read-only request to the part that stores `key`, reopening the structure if it has moved. `message` omits the Part field; if it is a
-        function, it is called for each attempt. `waits` is set if the node may delay its response."""
+    def query(
+        self, kind: int, message: Message | Callable[[], Message], waits: bool = False, key: bytes = b""
+    ) -> Steps[Any]:
+        """Sends a read-only request to the part that stores `key`, reopening the structure if it has moved. `message`
+        omits the Part field; if it is a function, it is called for each attempt. `waits` is set if the node may delay
+        its response."""
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_for(key)
@@ -177,11 +204,13 @@ class Structure:
             except NotFound:  # the part has grown, moved, been split or been replaced since it was opened
                 self.forget(layout, part)
             except Error as error:
-                raise explain_old_server(error, part.address // self.grid.config.segment_size, f"operation {call.operation}") from None
+                raise explain_old_server(
+                    error, part.address // self.grid.config.segment_size, f"operation {call.operation}"
+                ) from None
 
     def step(self, kind: str, message: Message, wait: float = 0, key: bytes = b"") -> Steps[Any]:
-        """Executes one step on the part that stores `key`, and returns its StepResult. Grows a full region if possible. The node may wait `wait` seconds for
-        a job. Raises Refused."""
+        """Executes one step on the part that stores `key`, and returns its StepResult. Grows a full region if possible.
+        The node may wait `wait` seconds for a job. Raises Refused."""
         config = self.grid.config
         end = time.monotonic() + wait
         step = pack_step(config, kind, message)
@@ -206,18 +235,21 @@ class Structure:
                 raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
 
     def get_layout(self) -> Steps[Layout]:
-        """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal handles. Other threads and tasks
-        may invalidate the cache at any time."""
+        """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal
+        handles. Other threads and tasks may invalidate the cache at any time."""
         layout = self.layout
         if layout is None:
             suspects = set(self.suspects)
-            layout, _ = yield from run_shared(("open", self.grid, self.region, self.length, repr(self.options)), self._open(False, suspects))
+            layout, _ = yield from run_shared(
+                ("open", self.grid, self.region, self.length, repr(self.options)), self._open(False, suspects)
+            )
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
             self.layout = layout
         return layout
 
     def forget(self, layout: Layout, part: PartLocation) -> None:
-        """Invalidates the cached layout after a request has failed on one of its parts, so that the next operation reopens the structure."""
+        """Invalidates the cached layout after a request has failed on one of its parts, so that the next operation
+        reopens the structure."""
         self.suspects.add(part.first)
         if self.layout is layout:
             self.layout = None
@@ -235,4 +267,6 @@ class Structure:
             if part.info in (yield from regions.list_regions(self.grid.config)):
                 if not isinstance(error, ResourceExhausted):
                     raise
-                raise ResourceExhausted(f"{self.name} is full, and its region {part.info.name} of {part.length} bytes cannot grow: {error}") from None
+                raise ResourceExhausted(
+                    f"{self.name} is full, and its region {part.info.name} of {part.length} bytes cannot grow: {error}"
+                ) from None

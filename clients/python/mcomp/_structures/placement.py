@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Creates and grows the regions of dictionaries, job queues and logs."""
+
 from __future__ import annotations
 
 import itertools
@@ -10,7 +11,16 @@ from .._base import wire
 from .._data import region_requests, regions
 from .._data.growth import refresh_nodes
 from .._data.regions import Directory, RegionInfo, Steps
-from ..errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
+from ..errors import (
+    Aborted,
+    AlreadyExists,
+    Error,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    ResourceExhausted,
+)
 from .requests import REGION_GONE_ERRORS, explain_old_server, node_request, send_open
 from .single_flight import run_in_turn
 
@@ -18,12 +28,15 @@ if TYPE_CHECKING:
     from .parts import Structure
 
 KIB, MIB = 1 << 10, 1 << 20
-ALIGNMENT, LENGTH_MIN, LENGTH_MAX = 64 * KIB, MIB, 256 * MIB  # alignment and length bounds of regions whose size the user does not specify
+# alignment and length bounds of regions whose size the user does not specify
+ALIGNMENT, LENGTH_MIN, LENGTH_MAX = 64 * KIB, MIB, 256 * MIB
 FREE_DIVISOR = 16  # the default length is 1/FREE_DIVISOR of the node's free space
 GROWTH = 4  # if its node does not migrate, a region is placed so that it can grow by this factor
-HEADER_BYTES, SLOTS_MIN, BYTES_PER_SLOT = 4 * KIB, 8192, KIB  # a part has a header, and a table with one slot for each BYTES_PER_SLOT of its length
+# a part has a header, and a table with one slot for each BYTES_PER_SLOT of its length
+HEADER_BYTES, SLOTS_MIN, BYTES_PER_SLOT = 4 * KIB, 8192, KIB
 DICT_SLOT_BYTES, QUEUE_SLOT_BYTES = 4, 12
-MIGRATION_COMPATIBLE = 2  # enum MigrationMode; with this and higher values, the node migrates parts that run out of space
+# enum MigrationMode; with this and higher values, the node migrates parts that run out of space
+MIGRATION_COMPATIBLE = 2
 
 
 def round_up(length: int) -> int:
@@ -32,9 +45,13 @@ def round_up(length: int) -> int:
 
 
 def _small_length(structure: Structure, expected: int) -> int:
-    """Returns the length of a part that starts small: 1 MiB of blocks, and the slot table of a part of `expected` bytes."""
+    """Returns the length of a part that starts small: 1 MiB of blocks, and the slot table of a part of `expected`
+    bytes."""
     slots = 1 << (max(SLOTS_MIN, expected // BYTES_PER_SLOT) - 1).bit_length()
-    return round_up(HEADER_BYTES + slots * (QUEUE_SLOT_BYTES if "jobs" in structure.options else DICT_SLOT_BYTES)) + LENGTH_MIN
+    return (
+        round_up(HEADER_BYTES + slots * (QUEUE_SLOT_BYTES if "jobs" in structure.options else DICT_SLOT_BYTES))
+        + LENGTH_MIN
+    )
 
 
 def _given_length(structure: Structure) -> int:
@@ -61,7 +78,8 @@ def _list_choices(structure: Structure, directory: Directory, node: int) -> list
 
 
 def _check_node_support(node: int) -> Steps[None]:
-    """Checks that the node supports data structures, so that no unusable region is created on it. A node that does rejects the empty request as invalid."""
+    """Checks that the node supports data structures, so that no unusable region is created on it. A node that does
+    rejects the empty request as invalid."""
     try:
         yield node_request(node, wire.OPEN_PART, b"")
     except InvalidArgument:
@@ -70,13 +88,23 @@ def _check_node_support(node: int) -> Steps[None]:
         raise explain_old_server(error, node) from None
 
 
-def create_region(structure: Structure, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[tuple[RegionInfo, int]]:
-    """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the value for OpenPart.expected_bytes.
-    Raises NotFound if `parent`, the first part, no longer exists."""
-    fields = {"name": name, "structure": True, "length": _given_length(structure), "may_start_small": _may_start_small(structure),
-              "first_part": parent and region_requests.region_key(parent), "parts": 0 if parent else structure.nodes}
+def create_region(
+    structure: Structure, name: str, number: int = 0, parent: RegionInfo | None = None
+) -> Steps[tuple[RegionInfo, int]]:
+    """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the
+    value for OpenPart.expected_bytes. Raises NotFound if `parent`, the first part, no longer exists."""
+    fields = {
+        "name": name,
+        "structure": True,
+        "length": _given_length(structure),
+        "may_start_small": _may_start_small(structure),
+        "first_part": parent and region_requests.region_key(parent),
+        "parts": 0 if parent else structure.nodes,
+    }
     try:
-        return (yield from region_requests.send_create(structure.grid._options, fields)) or (yield from _place_region(structure, name, number, parent))
+        return (yield from region_requests.send_create(structure.grid._options, fields)) or (
+            yield from _place_region(structure, name, number, parent)
+        )
     except AlreadyExists:
         return (yield from regions.look_up(structure.grid.config, name)), 0
     except Aborted:
@@ -87,31 +115,41 @@ def create_region(structure: Structure, name: str, number: int = 0, parent: Regi
         if parent is None:
             raise
         # the first part stays, since another client may complete and use the dictionary
-        raise ResourceExhausted(f"{error}; the dictionary is incomplete: make room, or drop the region {parent.name}", node=error.node) from None
+        raise ResourceExhausted(
+            f"{error}; the dictionary is incomplete: make room, or drop the region {parent.name}", node=error.node
+        ) from None
 
 
-def _place_region(structure: Structure, name: str, number: int, parent: RegionInfo | None) -> Steps[tuple[RegionInfo, int]]:
-    """Chooses the node and length of a part's region, and creates it. Hashes the name to spread structures over the nodes."""
+def _place_region(
+    structure: Structure, name: str, number: int, parent: RegionInfo | None
+) -> Steps[tuple[RegionInfo, int]]:
+    """Chooses the node and length of a part's region, and creates it. Hashes the name to spread structures over the
+    nodes."""
     config, last_error = structure.grid.config, ResourceExhausted("")
     first = zlib.crc32(regions.stored_name(structure.name).encode()) + number
     for attempt in itertools.count():
         if attempt >= config.total_nodes and attempt >= (yield refresh_nodes()):
             break
-        node = (first + attempt) % config.nodes if attempt < config.nodes else attempt  # added nodes come last, since older clients cannot use them
+        # added nodes come last, since older clients cannot use them
+        node = (first + attempt) % config.nodes if attempt < config.nodes else attempt
         directory = yield from regions.load_or_create(config)
         yield from _check_node_support(node)
         for length, alignment, expected in _list_choices(structure, directory, node):
             spec = regions.region_spec(config, name, length, None, None, alignment, node, None)
             try:
-                return (yield from run_in_turn(("create", id(structure.grid)), regions.create(config, spec, node, False, parent))), expected
+                return (
+                    yield from run_in_turn(
+                        ("create", id(structure.grid)), regions.create(config, spec, node, False, parent)
+                    )
+                ), expected
             except ResourceExhausted as error:
                 last_error = error
     raise last_error
 
 
 def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[RegionInfo]:
-    """Extends a region to `length` bytes. If it holds a structure and there is no space after it, asks its node to migrate it. With `once`, any change that
-    the node makes is enough, such as a split."""
+    """Extends a region to `length` bytes. If it holds a structure and there is no space after it, asks its node to
+    migrate it. With `once`, any change that the node makes is enough, such as a split."""
     while True:
         try:
             return (yield from region_requests.grow(grid._options, name, length))
@@ -120,7 +158,8 @@ def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[
         info = yield from regions.look_up(grid.config, name)
         try:
             if info.length < length and (yield from regions.holds_structure(grid.config, info)):
-                yield from send_open(grid, info, {}, 0, {"min_bytes": length})  # succeeds only if the node does not migrate
+                # succeeds only if the node does not migrate
+                yield from send_open(grid, info, {}, 0, {"min_bytes": length})
         except FailedPrecondition as error:
             raise ResourceExhausted(str(error), node=error.node) from None
         except REGION_GONE_ERRORS:

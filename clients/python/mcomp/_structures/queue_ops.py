@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The operations on job queues; see docs/use/jobs.md. They are generators of calls, so that the blocking and the asyncio interface share them."""
+"""The operations on job queues; see docs/use/jobs.md. They are generators of calls, so that the blocking and the
+asyncio interface share them."""
+
 from __future__ import annotations
 
 import math
@@ -54,6 +56,7 @@ class RetryPolicy(NamedTuple):
 
 # ---- arguments ----
 
+
 def milliseconds(duration: Duration, what: str) -> int:
     """Converts a delay or lease to milliseconds. `what` names it in the error."""
     seconds = to_seconds(duration)
@@ -65,7 +68,9 @@ def milliseconds(duration: Duration, what: str) -> int:
 def retry_policy(pause: Duration, backoff: float, max_pause: Duration) -> RetryPolicy:
     """Validates the options of Grid.jobs()."""
     if not 1 <= backoff < math.inf:
-        raise InvalidArgument(f"backoff {backoff} is not a valid factor: use 1 for a constant pause, or 2 to double it after each attempt")
+        raise InvalidArgument(
+            f"backoff {backoff} is not a valid factor: use 1 for a constant pause, or 2 to double it after each attempt"
+        )
     return RetryPolicy(milliseconds(pause, "pause"), float(backoff), milliseconds(max_pause, "max_pause"))
 
 
@@ -98,7 +103,12 @@ def encode_error(error: str | BaseException | None) -> bytes:
         error = f"{type(error).__name__}: {text}" if text else type(error).__name__
     elif error is not None and not isinstance(error, str):
         raise TypeError(f"error is a str or an exception, not {type(error).__name__}")
-    return (error or "")[:ERROR_BYTES_MAX].encode(errors="backslashreplace")[:ERROR_BYTES_MAX].decode(errors="ignore").encode()
+    return (
+        (error or "")[:ERROR_BYTES_MAX]
+        .encode(errors="backslashreplace")[:ERROR_BYTES_MAX]
+        .decode(errors="ignore")
+        .encode()
+    )
 
 
 def retry_fields(delay: Duration, error: str | BaseException | None) -> dict[str, Any]:
@@ -108,11 +118,28 @@ def retry_fields(delay: Duration, error: str | BaseException | None) -> dict[str
 
 # ---- operations ----
 
+
 class QueueOps(Structure):
     """The operations on a job queue, shared by both interfaces."""
 
-    def __init__(self, grid: Any, name: str, size: Size | None, attempts: int, lease: Duration, retries: RetryPolicy, serializer: Serializer | None) -> None:
-        super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}}, serializer)
+    def __init__(
+        self,
+        grid: Any,
+        name: str,
+        size: Size | None,
+        attempts: int,
+        lease: Duration,
+        retries: RetryPolicy,
+        serializer: Serializer | None,
+    ) -> None:
+        super().__init__(
+            grid,
+            JOBS_PREFIX,
+            name,
+            size,
+            {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}},
+            serializer,
+        )
         self.lease = to_seconds(lease) or LEASE_S  # 0 means the default, as it does for the node
         self.lease_ms, self.retries = milliseconds(lease, "lease"), retries
         if self.lease > LEASE_MAX_S:
@@ -129,7 +156,8 @@ class QueueOps(Structure):
         return ("job_put", fields) if key is None else ("job_put_unique", {**fields, "key": encode_key(key)})
 
     def put(self, value: Any, delay: Duration, key: Key | None) -> Steps[tuple[int, bool]]:
-        """Adds a job unless its key is in use. Returns the number of the new or the earlier job, and whether it is new."""
+        """Adds a job unless its key is in use. Returns the number of the new or the earlier job, and whether it is
+        new."""
         found = yield from self.step(*self.put_step(value, delay, key))
         return found.number, not found.found
 
@@ -141,7 +169,8 @@ class QueueOps(Structure):
         return {"key": encode_key(key), "value": self.codec.encode(value), "period_ms": period_ms}
 
     def put_periodic(self, fields: dict[str, Any]) -> Steps[tuple[bool, float]]:
-        """Adds a job unless this period has one. Returns whether it was added, and the seconds until the next period."""
+        """Adds a job unless this period has one. Returns whether it was added, and the seconds until the next
+        period."""
         found = yield from self.step("job_put_unique", fields)
         return not found.found, found.next_period_ms / 1000
 
@@ -190,14 +219,17 @@ class QueueOps(Structure):
         return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
 
     def failed_page(self, limit: int, cursor: int | None) -> Steps[tuple[list[Any], int | None]]:
-        """Returns `limit` failed jobs as Job messages, and the next cursor, or fewer and None. Servers of release 0.3 may return more."""
+        """Returns `limit` failed jobs as Job messages, and the next cursor, or fewer and None. Servers of release 0.3
+        may return more."""
         if not 0 < limit < 1 << 32:
             raise InvalidArgument(f"limit {limit} is out of range: use a positive integer below 2**32")
         if cursor is not None and not 0 <= cursor < 1 << 64:
             raise InvalidArgument(f"cursor {cursor} is not valid: use None, or the cursor of the previous page")
         jobs: list[Any] = []
         while True:
-            page = yield from self.query(wire.JOB_SCAN, {"from": cursor or 0, "only_failed": True, "limit": limit - len(jobs)})
+            page = yield from self.query(
+                wire.JOB_SCAN, {"from": cursor or 0, "only_failed": True, "limit": limit - len(jobs)}
+            )
             jobs += [job for job in page.jobs if job.phase == FAILED]
             cursor = page.next or None
             if cursor is None or len(jobs) >= limit:
@@ -208,12 +240,13 @@ class QueueOps(Structure):
         return (yield from self.failed_page((1 << 32) - 1, None))[0]
 
     def change_failed(self, kind: str) -> Steps[int]:
-        """Retries or removes all failed jobs, and returns how many. A scan reports each job once, so one that fails again meanwhile stays."""
+        """Retries or removes all failed jobs, and returns how many. A scan reports each job once, so one that fails
+        again meanwhile stays."""
         count, cursor = 0, None
         while True:
             jobs, cursor = yield from self.failed_page(BATCH_JOBS, cursor)
             for start in range(0, len(jobs), BATCH_JOBS):
-                count += yield from self._change_batch(kind, jobs[start:start + BATCH_JOBS])
+                count += yield from self._change_batch(kind, jobs[start : start + BATCH_JOBS])
             if cursor is None:
                 return count
 
@@ -221,7 +254,9 @@ class QueueOps(Structure):
         """Changes the jobs in one transaction or, if another client has changed one since the scan, one by one."""
         transaction = self.grid.transaction()
         for job in jobs:
-            transaction._step(self, kind, {"number": job.number, "token": job.token}, f"job {job.number} of {self.name}")
+            transaction._step(
+                self, kind, {"number": job.number, "token": job.token}, f"job {job.number} of {self.name}"
+            )
         try:
             yield from transaction._commit_steps(0, 0)
             return len(jobs)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Requests to the parts of dictionaries, job queues and logs, other than steps."""
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Union
@@ -41,9 +42,15 @@ def node_request(node: int, kind: int, body: bytes, epoch: int = 0) -> Call[Any]
     return call
 
 
-def part_request(config: Config, part: PartLocation, kind: int, message: Message, epochs: Epochs = NO_EPOCHS) -> Call[Any]:
+def part_request(
+    config: Config, part: PartLocation, kind: int, message: Message, epochs: Epochs = NO_EPOCHS
+) -> Call[Any]:
     """Returns the call that sends a request to a part. `message` omits the Part field."""
-    rest = message if isinstance(message, bytes) else wire.MESSAGES[REQUESTS[kind].message_type.full_name](**message).SerializeToString()
+    rest = (
+        message
+        if isinstance(message, bytes)
+        else wire.MESSAGES[REQUESTS[kind].message_type.full_name](**message).SerializeToString()
+    )
     node = part.address // config.segment_size
     return node_request(node, kind, part.field + rest, epochs.get(node, 0))
 
@@ -52,12 +59,16 @@ def explain_old_server(error: Error, node: int, missing: str = "dictionaries, qu
     """Replaces an UNIMPLEMENTED error with one that asks for a server upgrade. Returns other errors unchanged."""
     if error.status is not Status.UNIMPLEMENTED:
         return error
-    return make_error(error.status, f"the server of node {node} is of an earlier release, which has no {missing}: upgrade the servers first", node=node)
+    return make_error(
+        error.status,
+        f"the server of node {node} is of an earlier release, which has no {missing}: upgrade the servers first",
+        node=node,
+    )
 
 
 def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: dict[str, Any]) -> Steps[Any]:
-    """Sends OpenPart guarded by epochs, so that the node never acts on another region's bytes. `seen` has the nodes' epochs from before `info` was read.
-    Raises one of REGION_GONE_ERRORS if the region is no longer there."""
+    """Sends OpenPart guarded by epochs, so that the node never acts on another region's bytes. `seen` has the nodes'
+    epochs from before `info` was read. Raises one of REGION_GONE_ERRORS if the region is no longer there."""
     region = RegionBase(info)
     region.grid, region.epochs = grid, dict(seen)
     while True:

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Periodic jobs. The queue's node decides which period it is, so the clocks of the scheduling processes do not matter."""
+"""Periodic jobs. The queue's node decides which period it is, so the clocks of the scheduling processes do not
+matter."""
+
 from __future__ import annotations
 
 import math
@@ -28,7 +30,8 @@ class BaseSchedule:
         return f"<mcomp schedule {self._fields['key'].decode(errors='replace')!r} of {self._steps.name}>"
 
     def _put(self) -> Steps[float]:
-        """Puts this period's job, and returns the seconds until the next attempt. Raises only Closed, because no caller would see another error."""
+        """Puts this period's job, and returns the seconds until the next attempt. Raises only Closed, because no caller
+        would see another error."""
         try:
             _, pause = yield from self._steps.put_periodic(self._fields)
         except Closed:
@@ -55,8 +58,8 @@ class BaseSchedule:
 
 
 class Schedule(BaseSchedule):
-    """A thread that puts a job once in each period. Created by :meth:`mcomp.Queue.schedule`. Leaving its ``with`` block stops it. Errors are logged, and the
-    put is repeated. A forked child does not inherit the thread."""
+    """A thread that puts a job once in each period. Created by :meth:`mcomp.Queue.schedule`. Leaving its ``with`` block
+    stops it. Errors are logged, and the put is repeated. A forked child does not inherit the thread."""
 
     def __init__(self, steps: QueueOps, fields: dict[str, Any]) -> None:
         super().__init__(steps, fields)

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stops the running workers of this process on SIGTERM and SIGINT, and enforces their grace periods.
 
-Python runs signal handlers only in the main thread, and only between bytecodes, so a job that is blocked in a C library would delay them without limit. A
-monitor thread therefore also learns of signals through signal.set_wakeup_fd(). When a grace period ends, it has the job interrupted, and returns the job itself
-if that has no effect. Nothing that a signal handler calls takes a lock."""
+Python runs signal handlers only in the main thread, and only between bytecodes, so a job that is blocked in a C library
+would delay them without limit. A monitor thread therefore also learns of signals through signal.set_wakeup_fd(). When a
+grace period ends, it has the job interrupted, and returns the job itself if that has no effect. Nothing that a signal
+handler calls takes a lock."""
+
 from __future__ import annotations
 
 import contextlib
@@ -32,7 +34,8 @@ class Supervised(Protocol):
         """Stops the worker. If `at_once`, its grace period is over."""
 
     def supervise(self, now: float) -> float:
-        """Enforces the grace period. Called by the monitor thread. Returns the monotonic time of the next call, or math.inf."""
+        """Enforces the grace period. Called by the monitor thread. Returns the monotonic time of the next call, or
+        math.inf."""
 
     def on_interrupt_signal(self, frame: FrameType | None) -> None:
         """Raises KeyboardInterrupt if the main thread is running an overdue job of this loop."""
@@ -45,13 +48,16 @@ def _is_application_handler(handler: Any) -> bool:
 
 
 class _Monitor:
-    """The signal handlers and the thread. They exist while any loop runs; the handlers only if the main thread has started one."""
+    """The signal handlers and the thread. They exist while any loop runs; the handlers only if the main thread has
+    started one."""
 
     def __init__(self) -> None:
         self.loops: set[Supervised] = set()
         self.previous: dict[int, Any] = {}  # the replaced handler of each signal
-        self.handled = self.received = 0  # stop signals, as counted by the handler and by the thread. Either may miss some
-        self.deferred_exit: SystemExit | None = None  # raised by the application's handler while the main thread had a loop
+        # stop signals, as counted by the handler and by the thread. Either may miss some
+        self.handled = self.received = 0
+        # raised by the application's handler while the main thread had a loop
+        self.deferred_exit: SystemExit | None = None
         self.is_closed = False
         self.reader, self.writer = socket.socketpair()
         self.writer.setblocking(False)
@@ -61,8 +67,13 @@ class _Monitor:
     def install(self) -> None:
         """Installs the handlers, except for a stop signal that the process ignores. Only for the main thread."""
         for number in (*STOP_SIGNALS, INTERRUPT_SIGNAL):
-            previous = None if number is None else signal.getsignal(number)  # None also if C code has installed a handler, which could not be restored
-            if number is not None and previous is not None and (previous is not signal.SIG_IGN or number == INTERRUPT_SIGNAL):
+            # None also if C code has installed a handler, which could not be restored
+            previous = None if number is None else signal.getsignal(number)
+            if (
+                number is not None
+                and previous is not None
+                and (previous is not signal.SIG_IGN or number == INTERRUPT_SIGNAL)
+            ):
                 self.previous[number] = previous
                 signal.signal(number, self._on_signal)
         other = signal.set_wakeup_fd(self.writer.fileno(), warn_on_full_buffer=False) if self.previous else -1
@@ -137,7 +148,8 @@ class _Monitor:
         """Stops the thread. The handlers must have been restored."""
         self.is_closed = True
         self.wake()
-        if self.thread is not threading.current_thread() and not sys.is_finalizing():  # the garbage collector may close a loop at any time
+        # the garbage collector may close a loop at any time
+        if self.thread is not threading.current_thread() and not sys.is_finalizing():
             self.thread.join()
         self.reader.close()
         self.writer.close()
@@ -170,7 +182,8 @@ def add_loop(loop: Supervised) -> None:
 
 
 def remove_loop(loop: Supervised) -> SystemExit | None:
-    """Unregisters a loop. After the last one, signals have their previous effect. Returns a deferred exit, if the caller is to raise it."""
+    """Unregisters a loop. After the last one, signals have their previous effect. Returns a deferred exit, if the
+    caller is to raise it."""
     with _state.lock:
         monitor, deferred_exit = _state.monitor, None
         if monitor is None:
@@ -202,7 +215,8 @@ def interrupt_main_thread() -> None:
 
 
 def _before_fork() -> None:
-    """Blocks the stop signals. Until it has restored the handlers, a child would pass its own signals to the parent's monitor, and survive them."""
+    """Blocks the stop signals. Until it has restored the handlers, a child would pass its own signals to the parent's
+    monitor, and survive them."""
     if sys.platform != "win32" and _state.monitor is not None:
         _state.fork_masks[threading.get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keeps the threads and tasks of a process from opening, creating or growing structures all at once.
 
-Each would read the directory and scan the same memory, and all but one would then lose the race to change the directory. So one call leads, and the others
-wait. This is only an optimization: the work is safe to do concurrently. A waiter therefore takes over if the leader is cancelled or stalls, for example in a
-blocked event loop, and makes its own attempt before it times out.
+Each would read the directory and scan the same memory, and all but one would then lose the race to change the
+directory. So one call leads, and the others wait. This is only an optimization: the work is safe to do concurrently. A
+waiter therefore takes over if the leader is cancelled or stalls, for example in a blocked event loop, and makes its own
+attempt before it times out.
 """
+
 from __future__ import annotations
 
 import copy
@@ -61,7 +63,8 @@ class _WaitOp(PlainOp):
 
 
 class _Poller:
-    """Wakes the calls of one engine that wait for the same thing, all together or one at a time. It polls, because the leader may be in another thread."""
+    """Wakes the calls of one engine that wait for the same thing, all together or one at a time. It polls, because the
+    leader may be in another thread."""
 
     timer: list[Any] | None = None  # owned by the engine
 
@@ -93,11 +96,13 @@ class _Poller:
             self.engine.set_due(self, self.engine.now + self.pause)
 
 
-_pollers: weakref.WeakValueDictionary[Hashable, _Poller] = weakref.WeakValueDictionary()  # each is kept alive by its engine's timer
+# each is kept alive by its engine's timer
+_pollers: weakref.WeakValueDictionary[Hashable, _Poller] = weakref.WeakValueDictionary()
 
 
 def _wait_while(subject: Hashable, is_busy: Callable[[], bool], wakes_all: bool) -> Call[Any]:
     """Returns a call that waits while `is_busy()`. Waits with the same subject share a poller."""
+
     def start(engine: Engine, timeout: float) -> _WaitOp:
         return _pollers.setdefault((id(engine), subject), _Poller(engine, is_busy, wakes_all)).add(timeout)
 
@@ -149,6 +154,7 @@ def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
 
 def run_in_turn(key: Hashable, steps: Steps[T]) -> Steps[T]:
     """Runs the steps when no other call is running steps with this key."""
+
     def is_busy() -> bool:
         current = _flights.get(key)
         return current is not None and current.is_running()

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Transactions that also change dictionaries, job queues and logs."""
+
 from __future__ import annotations
 
 import copy
@@ -41,10 +42,15 @@ if TYPE_CHECKING:
 
 SelfT = TypeVar("SelfT", bound="TransactionItems")
 STEPS_MAX = 100  # maximum number of steps on one node
-REASONS = {PRESENT: ("present", "there is such a key"), ABSENT: ("absent", "there is no such key"), FULL: ("full", "there is no room"),
-           VERSION: ("version", "the entry does not have this version"),
-           JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
-           TYPE: ("type", "the value there is not of this type"), RANGE: ("range", "the sum does not fit into 64 bits")}
+REASONS = {
+    PRESENT: ("present", "there is such a key"),
+    ABSENT: ("absent", "there is no such key"),
+    FULL: ("full", "there is no room"),
+    VERSION: ("version", "the entry does not have this version"),
+    JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
+    TYPE: ("type", "the value there is not of this type"),
+    RANGE: ("range", "the sum does not fit into 64 bits"),
+}
 
 
 class StepItem(NamedTuple):
@@ -96,10 +102,10 @@ class StepsShare(Share):
             length, at = wire.take_varint(result.answer, at, len(result.answer))
             if at < 0 or at + length > len(result.answer):
                 return False
-            found.append(wire.parse(StepResult, result.answer[at:at + length]))
+            found.append(wire.parse(StepResult, result.answer[at : at + length]))
             at += length
         self.found = found
-        return self.take_data(result.answer[:self.answer_length])
+        return self.take_data(result.answer[: self.answer_length])
 
 
 class StepsPlan(Plan):
@@ -119,12 +125,16 @@ class StepsPlan(Plan):
             self.changed.append((location.address, location.length))
         self.set_shares(shares)
         for share in shares.values():
-            if len(share.steps) > STEPS_MAX:  # checked here, because a huge request would make the node close the connection
-                raise self._refused(f"the transaction has {len(share.steps)} changes of dictionaries, queues and logs on node {share.node}; the maximum is "
-                                    f"{STEPS_MAX}")
+            # checked here, because a huge request would make the node close the connection
+            if len(share.steps) > STEPS_MAX:
+                raise self._refused(
+                    f"the transaction has {len(share.steps)} changes of dictionaries, queues and logs on node {share.node}; the maximum is "
+                    f"{STEPS_MAX}"
+                )
 
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
-        """Yields the ranges to lock. A step stands for one byte of its region, chosen by its key, so transactions on the same key are serialized."""
+        """Yields the ranges to lock. A step stands for one byte of its region, chosen by its key, so transactions on
+        the same key are serialized."""
         yield from super().ranges()
         for share in cast("list[StepsShare]", self.shares):
             for _, step, location in share.steps:
@@ -136,18 +146,27 @@ class StepsPlan(Plan):
             if refused is not None:
                 step, number, refusal = refused
                 reason, text = REASONS.get(refusal, ("other", f"refusal {refusal}"))
-                return StepRefused(f"step {number}, {step.text}: {text}; nothing was changed", step=number, reason=reason,
-                                   spans=self.spans(Outcome.NOT_DONE))
+                return StepRefused(
+                    f"step {number}, {step.text}: {text}; nothing was changed",
+                    step=number,
+                    reason=reason,
+                    spans=self.spans(Outcome.NOT_DONE),
+                )
         return compare_failed(self)
 
     def values(self) -> list[Any]:
         """Returns the results of the steps, in order."""
-        found = [(number, step.value(result)) for share in cast("list[StepsShare]", self.shares) for (number, step, _), result in zip(share.steps, share.found)]
+        found = [
+            (number, step.value(result))
+            for share in cast("list[StepsShare]", self.shares)
+            for (number, step, _), result in zip(share.steps, share.found)
+        ]
         return [value for _, value in sorted(found, key=lambda one: one[0])]
 
 
 class TransactionItems(calls.Items):
-    """The transaction methods for data structures. They are named like the structure's own methods, and take the structure as first argument."""
+    """The transaction methods for data structures. They are named like the structure's own methods, and take the
+    structure as first argument."""
 
     _grid: Any  # the grid that commits the transaction
 
@@ -159,17 +178,27 @@ class TransactionItems(calls.Items):
         return {**super().__getstate__(), "_steps": list(self._steps)}
 
     def _adopt(self, part: Structure) -> Structure:
-        """Returns a copy of a structure from another Grid object, bound to this transaction's grid. Both must refer to the same grid."""
+        """Returns a copy of a structure from another Grid object, bound to this transaction's grid. Both must refer to
+        the same grid."""
         other_config, ours = part.grid.config, self._config
         if (other_config.grid, other_config.addresses) != (ours.grid, ours.addresses):
-            raise InvalidArgument(f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction")
+            raise InvalidArgument(
+                f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction"
+            )
         part = copy.copy(part)
         part.grid, part.suspects = self._grid, set()
         ours._record_growth(other_config.total_nodes, other_config.added_nodes)  # a cached part may be on an added node
         return part
 
-    def _step(self: SelfT, part: Structure, kind: str, fields: dict[str, Any], text: str, value: Callable[[Any], Any] = lambda _: True,
-              job: BaseJob | None = None) -> SelfT:
+    def _step(
+        self: SelfT,
+        part: Structure,
+        kind: str,
+        fields: dict[str, Any],
+        text: str,
+        value: Callable[[Any], Any] = lambda _: True,
+        job: BaseJob | None = None,
+    ) -> SelfT:
         if part.grid is not self._grid:
             part = self._adopt(part)
         key = fields.get("key", b"") if job is None else wire.varint(job.number)
@@ -177,73 +206,137 @@ class TransactionItems(calls.Items):
         return self
 
     @overload
-    def put(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False,
-            if_present: bool = False, if_version: int | None = None, keep_expiry: bool = False) -> SelfT:
-        ...
+    def put(
+        self: SelfT,
+        where: AnyDictionary,
+        key: Any,
+        value: Any,
+        *,
+        expire: Duration | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | None = None,
+        keep_expiry: bool = False,
+    ) -> SelfT: ...
 
     @overload
-    def put(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT:
-        ...
+    def put(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT: ...
 
     def put(self: SelfT, where: Any, *given: Any, **options: Any) -> SelfT:
-        """Store a value in a dictionary, like :meth:`Dictionary.put`, or add a job to a queue, like :meth:`Queue.put`. If the dictionary condition does not
-        hold, the whole transaction has no effect."""
+        """Store a value in a dictionary, like :meth:`Dictionary.put`, or add a job to a queue, like :meth:`Queue.put`.
+        If the dictionary condition does not hold, the whole transaction has no effect."""
         if isinstance(where, (Dictionary, AsyncDictionary)):
             return self._put_entry(where, *given, **options)
         return self._put_job(where, *given, **options)
 
-    def _put_entry(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: Duration | None = None, if_absent: bool = False,
-                   if_present: bool = False, if_version: int | None = None, keep_expiry: bool = False) -> SelfT:
+    def _put_entry(
+        self: SelfT,
+        where: AnyDictionary,
+        key: Any,
+        value: Any,
+        *,
+        expire: Duration | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: int | None = None,
+        keep_expiry: bool = False,
+    ) -> SelfT:
         entries = where._entries
-        fields = {"key": entries.key(key), "value": entries.codec.encode(value), "expire_ms": entries.resolve_expiry(expire),
-                  **put_condition(if_absent, if_present, if_version)}
-        return self._step(entries, "dict_put_keep_expiry" if keep_expiry else "dict_put", fields, f"put {key!r} into {entries.name}")
+        fields = {
+            "key": entries.key(key),
+            "value": entries.codec.encode(value),
+            "expire_ms": entries.resolve_expiry(expire),
+            **put_condition(if_absent, if_present, if_version),
+        }
+        return self._step(
+            entries, "dict_put_keep_expiry" if keep_expiry else "dict_put", fields, f"put {key!r} into {entries.name}"
+        )
 
     def _put_job(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT:
         kind, fields = where._steps.put_step(value, delay, key)
         return self._step(where._steps, kind, fields, f"put a job into {where._steps.name}", lambda found: found.number)
 
     @overload
-    def add(self: SelfT, address: int, delta: int) -> SelfT:
-        ...
+    def add(self: SelfT, address: int, delta: int) -> SelfT: ...
 
     @overload
-    def add(self: SelfT, address: AnyDictionary, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> SelfT:
-        ...
+    def add(
+        self: SelfT,
+        address: AnyDictionary,
+        key: Any,
+        delta: float = 1,
+        *,
+        expire: Duration | None = None,
+        if_present: bool = False,
+    ) -> SelfT: ...
 
     def add(self: SelfT, address: Any, *given: Any, **options: Any) -> SelfT:
-        """Add to the 64-bit little-endian integer at an address, modulo 2^64. It must be on one node, but need not be aligned. Or add to a number in a
-        dictionary, like :meth:`Dictionary.add`."""
-        if not isinstance(address, int) and isinstance(address, (Dictionary, AsyncDictionary)):  # test for int first: isinstance() is slow on an ABC
+        """Add to the 64-bit little-endian integer at an address, modulo 2^64. It must be on one node, but need not be
+        aligned. Or add to a number in a dictionary, like :meth:`Dictionary.add`."""
+        # test for int first: isinstance() is slow on an ABC
+        if not isinstance(address, int) and isinstance(address, (Dictionary, AsyncDictionary)):
             return self._add_to_entry(address, *given, **options)
         return super().add(address, *given, **options)
 
-    def _add_to_entry(self: SelfT, where: AnyDictionary, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> SelfT:
+    def _add_to_entry(
+        self: SelfT,
+        where: AnyDictionary,
+        key: Any,
+        delta: float = 1,
+        *,
+        expire: Duration | None = None,
+        if_present: bool = False,
+    ) -> SelfT:
         entries = where._entries
         fields = {"key": entries.key(key), "expire_ms": entries.resolve_expiry(expire), **encode_delta(delta)}
-        return self._step(entries, "dict_add_if_present" if if_present else "dict_add", fields, f"add to {key!r} of {entries.name}",
-                          lambda found: decode(found.sum))
+        return self._step(
+            entries,
+            "dict_add_if_present" if if_present else "dict_add",
+            fields,
+            f"add to {key!r} of {entries.name}",
+            lambda found: decode(found.sum),
+        )
 
     def remove(self: SelfT, where: AnyDictionary, key: Any, *, if_version: int | None = None) -> SelfT:
-        """Remove a key from a dictionary, if it exists. ``if_version`` is a condition of the whole transaction, as in :meth:`check`."""
+        """Remove a key from a dictionary, if it exists. ``if_version`` is a condition of the whole transaction, as in
+        :meth:`check`."""
         entries = where._entries
-        kind = "dict_remove" if if_version is None or check_version(if_version) else "dict_check"  # to DictRemove, 0 means any version
-        return self._step(entries, kind, {"key": entries.key(key), "if_version": if_version}, f"remove {key!r} from {entries.name}", lambda found: found.found)
+        # to DictRemove, 0 means any version
+        kind = "dict_remove" if if_version is None or check_version(if_version) else "dict_check"
+        return self._step(
+            entries,
+            kind,
+            {"key": entries.key(key), "if_version": if_version},
+            f"remove {key!r} from {entries.name}",
+            lambda found: found.found,
+        )
 
     delete = remove
 
     def check(self: SelfT, where: AnyDictionary, key: Any, version: int) -> SelfT:
-        """Let the transaction fail with :class:`StepRefused` unless the key still has this version from :meth:`Dictionary.entry`. 0 means that the key must
-        be absent."""
+        """Let the transaction fail with :class:`StepRefused` unless the key still has this version from
+        :meth:`Dictionary.entry`. 0 means that the key must be absent."""
         entries = where._entries
-        return self._step(entries, "dict_check", {"key": entries.key(key), "if_version": check_version(version)}, f"check {key!r} of {entries.name}")
+        return self._step(
+            entries,
+            "dict_check",
+            {"key": entries.key(key), "if_version": check_version(version)},
+            f"check {key!r} of {entries.name}",
+        )
 
     def append(self: SelfT, log: AnyLog, value: Any) -> SelfT:
         """Append an entry to a log, like :meth:`Log.append`."""
-        return self._step(log._events, "log_append", {"value": log._events.codec.encode(value)}, f"append to {log._events.name}", lambda found: found.number)
+        return self._step(
+            log._events,
+            "log_append",
+            {"value": log._events.codec.encode(value)},
+            f"append to {log._events.name}",
+            lambda found: found.number,
+        )
 
     def done(self: SelfT, job: AnyJob) -> SelfT:
-        """Remove a job that this process has taken. If another worker has it by now, the whole transaction has no effect."""
+        """Remove a job that this process has taken. If another worker has it by now, the whole transaction has no
+        effect."""
         return self._end_job(job, "job_done", {})
 
     def retry(self: SelfT, job: AnyJob, delay: Duration = 0, *, error: str | BaseException | None = None) -> SelfT:
@@ -251,12 +344,20 @@ class TransactionItems(calls.Items):
         return self._end_job(job, "job_retry", retry_fields(delay, error))
 
     def _end_job(self: SelfT, job: AnyJob, kind: str, fields: dict[str, Any]) -> SelfT:
-        return self._step(job._steps, kind, {"number": job.number, "token": job.token, **fields}, f"job {job.number} of {job._steps.name}", job=job)
+        return self._step(
+            job._steps,
+            kind,
+            {"number": job.number, "token": job.token, **fields},
+            f"job {job.number} of {job._steps.name}",
+            job=job,
+        )
 
     def _commit_steps(self, attempts: int, wait: float) -> Steps[Committed]:
         """Commits a transaction that has steps. Grows full regions and reopens moved structures as needed."""
         if wait:
-            raise InvalidArgument("a transaction that changes dictionaries or queues cannot wait: leave out wait, or those")
+            raise InvalidArgument(
+                "a transaction that changes dictionaries or queues cannot wait: leave out wait, or those"
+            )
         while True:
             layouts: list[Layout] = []
             for one in self._steps:

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Conversion between Python objects and the values of dictionaries, queues and logs.
 
-Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a scan or a worker.
+Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a
+scan or a worker.
 Only an application's own serializer may fail."""
+
 from __future__ import annotations
 
 import importlib
@@ -24,12 +26,15 @@ _dump_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_n
 
 def _check_length(content: bytes) -> bytes:
     if len(content) > VALUE_BYTES_MAX:
-        raise InvalidArgument(f"a value of {len(content)} bytes: values have up to 1 MiB. Store it in parts, or in a region")
+        raise InvalidArgument(
+            f"a value of {len(content)} bytes: values have up to 1 MiB. Store it in parts, or in a region"
+        )
     return content
 
 
 def _check_structure(value: Any) -> None:
-    """Refuse deep nesting, and keys that the json module would silently turn into strings. The value must have no cycles."""
+    """Refuse deep nesting, and keys that the json module would silently turn into strings. The value must have no
+    cycles."""
     level: list[Any] = [value] if isinstance(value, CONTAINERS) else []
     for _ in range(JSON_DEPTH_MAX):
         below = []
@@ -37,7 +42,9 @@ def _check_structure(value: Any) -> None:
             if isinstance(members, dict):
                 for key in members:
                     if not isinstance(key, str):
-                        raise TypeError(f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str()")
+                        raise TypeError(
+                            f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str()"
+                        )
                 members = members.values()
             for member in members:
                 if isinstance(member, CONTAINERS):
@@ -76,7 +83,7 @@ def pack(value: Any) -> bytes:
     """Return a serialized Value message. Raises as encode()."""
     if type(value) is bytes:  # pylint: disable=unidiomatic-typecheck  # fast path
         return wire.field(TAGS["data"], _check_length(value))
-    (kind, content), = encode(value).items()
+    ((kind, content),) = encode(value).items()
     return wire.field(TAGS[kind], content) if kind in TAGS else Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
 
 
@@ -89,7 +96,8 @@ def decode_text(content: bytes) -> str | bytes:
 
 
 def decode(value: Any) -> Any:
-    """Return the object in a Value message. Malformed text or JSON, which clients up to 0.3 could store, is returned as bytes."""
+    """Return the object in a Value message. Malformed text or JSON, which clients up to 0.3 could store, is returned as
+    bytes."""
     kind = value.WhichOneof("value")
     if kind == "text":
         return decode_text(value.text)
@@ -102,8 +110,8 @@ def decode(value: Any) -> Any:
 
 
 class Serializer(Protocol):
-    """Converts values to bytes or text and back, as the modules ``pickle`` and ``msgpack`` do. ``loads`` is called only for stored bytes and text, so
-    ``dumps`` may return a number unchanged, to which ``add()`` can then add."""
+    """Converts values to bytes or text and back, as the modules ``pickle`` and ``msgpack`` do. ``loads`` is called only
+    for stored bytes and text, so ``dumps`` may return a number unchanged, to which ``add()`` can then add."""
 
     def dumps(self, value: Any, /) -> Any:
         """Return what to store for the value."""
@@ -121,7 +129,9 @@ class Codec:
         if serializer is None:
             return
         if not callable(getattr(serializer, "dumps", None)) or not callable(getattr(serializer, "loads", None)):
-            raise TypeError(f"serializer={serializer!r} has no functions dumps() and loads(): pass an object that has both, such as the module pickle")
+            raise TypeError(
+                f"serializer={serializer!r} has no functions dumps() and loads(): pass an object that has both, such as the module pickle"
+            )
         dumps = serializer.dumps
         self.encode = lambda value: encode(dumps(value))
         self.pack = lambda value: pack(dumps(value))
@@ -139,7 +149,9 @@ class Codec:
         try:
             return self.serializer.loads(stored)
         except Exception as error:  # wrapped, since a KeyError from loads() would look like a missing key
-            raise FailedPrecondition(f"the serializer cannot load the stored value ({error!r}): use the serializer that stored it") from error
+            raise FailedPrecondition(
+                f"the serializer cannot load the stored value ({error!r}): use the serializer that stored it"
+            ) from error
 
 
 def _import_codec(module: str) -> Codec:

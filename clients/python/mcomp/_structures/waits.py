@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Long waits of workers and log readers. They span many requests, and continue through outages."""
+
 from __future__ import annotations
 
 import threading
@@ -11,7 +12,8 @@ from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # pause before a request is retried during an outage
-OUTAGE = (TimedOut, Unavailable, Conflict)  # transient errors. Conflict means that a transaction waiting for another node has the data locked
+# transient errors. Conflict means that a transaction waiting for another node has the data locked
+OUTAGE = (TimedOut, Unavailable, Conflict)
 
 
 def back_off(seconds: float) -> None:
@@ -39,7 +41,8 @@ class Wait:
         return time.monotonic() >= self.end
 
     def retry_pause(self, error: Error) -> float:
-        """Returns the seconds to sleep before a failed request is repeated. Raises the error unless it is an outage and time is left."""
+        """Returns the seconds to sleep before a failed request is repeated. Raises the error unless it is an outage and
+        time is left."""
         if not isinstance(error, OUTAGE) or self.is_over():
             raise error
         if not self.had_outage:

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the workers of both interfaces share: stopping, the grace period, and the state of each queue.
 
-A worker on one queue waits in its take. One on several queues tries them in order before each job. If all are empty, it sends each a JobWait, which takes
-nothing, and keeps the unanswered ones for the next time. A queue whose take has failed is skipped until its JobWait is answered."""
+A worker on one queue waits in its take. One on several queues tries them in order before each job. If all are empty, it
+sends each a JobWait, which takes nothing, and keeps the unanswered ones for the next time. A queue whose take has
+failed is skipped until its JobWait is answered."""
+
 from __future__ import annotations
 
 import math
@@ -31,6 +33,7 @@ INTERRUPT_INTERVAL_S = 0.05  # an interrupt is repeated, since the job may be ab
 def check_function(function: Any, awaits: bool) -> None:
     """Rejects an argument of run() whose call would not do the work. `awaits` is set for asyncio."""
     import inspect  # imported lazily, since it is slow to load
+
     if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"{function!r} cannot run a job: pass a function that is not a generator")
     if inspect.iscoroutinefunction(function) and not awaits:
@@ -40,7 +43,9 @@ def check_function(function: Any, awaits: bool) -> None:
 def check_result(result: Any) -> None:
     """Fails a job whose function has returned its work undone, as a wrapper of a generator or coroutine does."""
     if isinstance(result, (Awaitable, Generator, AsyncGenerator)):
-        raise TypeError(f"the job's function has returned {result!r}, which nothing will run: finish the work in the function")
+        raise TypeError(
+            f"the job's function has returned {result!r}, which nothing will run: finish the work in the function"
+        )
 
 
 class BaseWorker:
@@ -53,7 +58,9 @@ class BaseWorker:
         self._queues = [grid.jobs(queue) if isinstance(queue, str) else queue for queue in queues]
         for queue in self._queues:
             if not isinstance(queue, kind):
-                raise TypeError(f"{queue!r} is not a queue of this interface: pass names, or what this grid's jobs() returns, as separate arguments")
+                raise TypeError(
+                    f"{queue!r} is not a queue of this interface: pass names, or what this grid's jobs() returns, as separate arguments"
+                )
             if getattr(queue, "_grid") is not grid:
                 raise InvalidArgument(f"{queue!r} was opened with another Grid object: open it with that of the worker")
         if not self._grace >= 0:
@@ -69,8 +76,8 @@ class BaseWorker:
         return self._deadline is not None
 
     def stop(self) -> None:
-        """Take no more jobs, and start the grace period of those that are running. Does not wait. May be called from any thread, from a signal handler, and
-        repeatedly. A stopped worker cannot be restarted."""
+        """Take no more jobs, and start the grace period of those that are running. Does not wait. May be called from
+        any thread, from a signal handler, and repeatedly. A stopped worker cannot be restarted."""
         self._stop_within(self._grace)
 
     def _stop_within(self, seconds: float) -> None:
@@ -161,7 +168,8 @@ class BaseLoop:
         return now + INTERRUPT_INTERVAL_S
 
     def take_failed(self, source: Source, error: Error) -> float:
-        """Cleans up after a take that raised an error. Returns the seconds to wait before the next one, or raises the error unless it is an outage."""
+        """Cleans up after a take that raised an error. Returns the seconds to wait before the next one, or raises the
+        error unless it is an outage."""
         lease, self.lease = self.lease, None
         assert lease is not None
         self._track(lease)
@@ -188,7 +196,8 @@ class BaseLoop:
             self._track(job._lease)
 
     def abandon_take(self) -> list[Lease]:
-        """Cancels the take in progress. Returns the leases to end before the loop does: after that, another signal could kill the process."""
+        """Cancels the take in progress. Returns the leases to end before the loop does: after that, another signal
+        could kill the process."""
         self.release_job()
         lease, self.lease = self.lease, None
         if lease is not None:

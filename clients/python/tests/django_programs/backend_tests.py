@@ -2,6 +2,7 @@
 """usage: backend_tests.py CONFIG
 
 Runs Django's tests for all cache backends, and some of our own, on mcomp.django. test_django.py starts it."""
+
 import asyncio
 import importlib
 import os
@@ -23,35 +24,55 @@ from lib.waiting import PATIENCE_S
 import mcomp
 from mcomp.django import GridCache
 
-BACKEND = {"BACKEND": "mcomp.django.GridCache", "LOCATION": sys.argv[1], "TIMEOUT": 36000, "OPTIONS": {"timeout": PATIENCE_S}}
-settings.configure(INSTALLED_APPS=["cache"], DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"}}, SECRET_KEY="test", USE_TZ=False,
-                   DEFAULT_AUTO_FIELD="django.db.models.AutoField",
-                   CACHES={"default": BACKEND, "durable": {**BACKEND, "OPTIONS": {"timeout": PATIENCE_S, "name": "durable", "evict": False}}})
+BACKEND = {
+    "BACKEND": "mcomp.django.GridCache",
+    "LOCATION": sys.argv[1],
+    "TIMEOUT": 36000,
+    "OPTIONS": {"timeout": PATIENCE_S},
+}
+settings.configure(
+    INSTALLED_APPS=["cache"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"}},
+    SECRET_KEY="test",
+    USE_TZ=False,
+    DEFAULT_AUTO_FIELD="django.db.models.AutoField",
+    CACHES={
+        "default": BACKEND,
+        "durable": {**BACKEND, "OPTIONS": {"timeout": PATIENCE_S, "name": "durable", "evict": False}},
+    },
+)
 django.setup()
 suite = importlib.import_module("cache.tests")
 
 
 def tolerate_slow_machine(test):
-    """Wraps a test that must make a call before a key expires. After a stall, it is repeated with longer timeouts and sleeps."""
+    """Wraps a test that must make a call before a key expires. After a stall, it is repeated with longer timeouts and
+    sleeps."""
     real_time, get_timeout = suite.time, GridCache.get_backend_timeout
 
     def attempt(self, factor):
         def stretched(*arguments):
             seconds = get_timeout(*arguments)
             return seconds and seconds * factor
+
         slow_time = mock.Mock(sleep=lambda seconds: real_time.sleep(seconds * factor))
         try:
-            with mock.patch.object(suite, "time", slow_time), mock.patch.object(GridCache, "get_backend_timeout", stretched):
+            with (
+                mock.patch.object(suite, "time", slow_time),
+                mock.patch.object(GridCache, "get_backend_timeout", stretched),
+            ):
                 getattr(test, "__wrapped__", test)(self)
         except AssertionError as error:
             if not str(error).startswith(("False is not", "None != ")):  # these mean that a key is missing
                 raise
             cache.clear()
             raise Late(f"a key has expired: {error}") from error
+
     return lambda self: repeat_if_stalled(self, 1, lambda factor: attempt(self, factor))
 
 
-# Like Django's tests of Redis and memcached, this omits the two caches with MAX_ENTRIES, so the three tests of culling are skipped.
+# Like Django's tests of Redis and memcached, this omits the two caches with MAX_ENTRIES, so the three tests of culling
+# are skipped.
 @override_settings(CACHES=suite.caches_setting_for_tests(base=BACKEND, exclude={"cull", "zero_cull"}))
 class DjangoTests(suite.BaseCacheTests, TestCase):
     test_touch = tolerate_slow_machine(suite.BaseCacheTests.test_touch)
@@ -67,6 +88,7 @@ class OwnTests(SimpleTestCase):
         def count():
             with ThreadPoolExecutor(4) as pool:
                 list(pool.map(lambda _: cache.incr("count"), range(200)))
+
         cache.set("count", 0)
         child = os.fork()
         if child == 0:
@@ -101,7 +123,10 @@ class OwnTests(SimpleTestCase):
         self.assertRaises(mcomp.InvalidArgument, caches["durable"].set, "a", large)
 
     def test_value_too_long_for_a_small_cache(self):
-        small, large = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "name": "small", "size": "1MiB"}}), b"x" * 900000
+        small, large = (
+            GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "name": "small", "size": "1MiB"}}),
+            b"x" * 900000,
+        )
         small.set_many({"a": 1, "b": 2, "kept": 0})
         with self.assertLogs("mcomp", "WARNING"):
             small.set("a", large)
@@ -114,7 +139,7 @@ class OwnTests(SimpleTestCase):
 
     def test_settings_of_other_backends(self):
         other = GridCache([sys.argv[1]], {"OPTIONS": {"timeout": PATIENCE_S, "MAX_ENTRIES": 5, "CULL_FREQUENCY": 2}})
-        other.set("key", 1, timeout=10 ** 10)
+        other.set("key", 1, timeout=10**10)
         self.assertEqual(cache.get("key"), 1)
         self.assertRaises(ImproperlyConfigured, GridCache, ["mcomp://127.0.0.1:1", "mcomp://127.0.0.1:2"], {})
 

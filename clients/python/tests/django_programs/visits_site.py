@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: visits_site.py CONFIG
 
-A Django site that counts each session's visits, and its own connections to the grid. It prints its port, and serves each request in a new thread. Its cache and
-session settings are those of the manual."""
+A Django site that counts each session's visits, and its own connections to the grid. It prints its port, and serves
+each request in a new thread. Its cache and session settings are those of the manual."""
+
 import pathlib
 import re
 import socketserver
@@ -46,8 +47,13 @@ if __name__ == "__main__":
     for cache in manual["CACHES"].values():
         cache["LOCATION"] = sys.argv[1]
         cache.setdefault("OPTIONS", {}).update(timeout=PATIENCE_S, connect_timeout=PATIENCE_S, hooks=[Connections()])
-    settings.configure(ROOT_URLCONF=__name__, SECRET_KEY="test", ALLOWED_HOSTS=["127.0.0.1"],
-                       MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"], **manual)
+    settings.configure(
+        ROOT_URLCONF=__name__,
+        SECRET_KEY="test",
+        ALLOWED_HOSTS=["127.0.0.1"],
+        MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
+        **manual,
+    )
     server = simple_server.make_server("127.0.0.1", 0, get_wsgi_application(), Server)
     print(server.server_port, flush=True)
     server.serve_forever()

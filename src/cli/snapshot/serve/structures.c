@@ -11,7 +11,8 @@
 #include "net/wire/key.h"
 
 #define SCAN_BYTES (256u << 10) /* A scan stops once its keys and values reach this size. */
-#define REQUEST_BLOCKS_MAX 256u /* A scan or batch stops after this many blocks, because each is copied into the arena. */
+/* A scan or batch stops after this many blocks, because each is copied into the arena. */
+#define REQUEST_BLOCKS_MAX 256u
 #define READ_ENTRIES 4096u
 #define US_PER_MS 1000u
 
@@ -48,18 +49,21 @@ static void *allocate(const struct snapshot_view *view, size_t bytes)
 
 static bool report_damage(const struct stored_structure *structure, uint32_t block)
 {
-    (void)err_set(structure->past->err, MCOMP_DATA_LOSS, "the block at 0x%" PRIx64 " was damaged when the snapshot was taken",
+    (void)err_set(structure->past->err, MCOMP_DATA_LOSS,
+                  "the block at 0x%" PRIx64 " was damaged when the snapshot was taken",
                   structure->address + dict_block_offset(&structure->dict, block));
     return false;
 }
 
 enum expected_kind { ANY, DICTIONARY, QUEUE, LOG };
 
-static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum expected_kind kind, struct stored_structure *structure)
+static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum expected_kind kind,
+                           struct stored_structure *structure)
 {
     uint8_t head[DICT_CLOCK_END];
     if (!part || part->length < sizeof head) {
-        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
+        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT,
+                      "the request has no part: it names the region of the dictionary, queue or log");
         return false;
     }
     *structure = (struct stored_structure){.past = view, .address = part->address};
@@ -73,9 +77,13 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     if (view->is_for_legacy_client && hash_range_is_set(dict->range))
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     else if (part->id && part->id != dict->id)
-        (void)err_set(view->err, MCOMP_NOT_FOUND, "another dictionary, queue or log was there: look its name up, and open it again");
+        (void)err_set(view->err, MCOMP_NOT_FOUND,
+                      "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != ANY && kind != found)
-        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "job queue" : found == LOG ? "log" : "dictionary");
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s",
+                      found == QUEUE ? "job queue"
+                      : found == LOG ? "log"
+                                     : "dictionary");
     else
         return true;
     return false;
@@ -102,20 +110,25 @@ static bool check_status(const struct stored_structure *structure, uint32_t bloc
 static const uint8_t *read_block(const struct stored_structure *structure, uint32_t block)
 {
     uint8_t *buffer = allocate(structure->past, DICT_BLOCK_BYTES);
-    return buffer ? read_region((void *)(uintptr_t)structure, dict_block_offset(&structure->dict, block), DICT_BLOCK_BYTES, buffer) : NULL;
+    return buffer ? read_region((void *)(uintptr_t)structure, dict_block_offset(&structure->dict, block),
+                                DICT_BLOCK_BYTES, buffer)
+                  : NULL;
 }
 
 /** Copies the block that holds the entries with this hash into the arena. Returns NULL on error. */
 static const uint8_t *read_block_of(const struct stored_structure *structure, uint64_t hash)
 {
     uint32_t block = 0;
-    return check_status(structure, 0, structure_find_block(source_of(structure), &structure->dict, hash, &block)) ? read_block(structure, block) : NULL;
+    return check_status(structure, 0, structure_find_block(source_of(structure), &structure->dict, hash, &block))
+               ? read_block(structure, block)
+               : NULL;
 }
 
 /* ---- values ---- */
 
 /** Sets *value to the entry's value. A long value is assembled from its pieces in the arena. */
-static bool load_value(const struct stored_structure *structure, const struct dict_entry *entry, struct dict_value *value)
+static bool load_value(const struct stored_structure *structure, const struct dict_entry *entry,
+                       struct dict_value *value)
 {
     struct dict_long_ref ref;
     *value = entry->value;
@@ -143,7 +156,8 @@ static bool load_value(const struct stored_structure *structure, const struct di
     return true;
 }
 
-bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value)
+bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, const struct dict *dict,
+                         const struct dict_entry *entry, struct dict_value *value)
 {
     return load_value(&(struct stored_structure){.past = view, .address = address, .dict = *dict}, entry, value);
 }
@@ -154,12 +168,12 @@ bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, con
 struct scan_state {
     const struct stored_structure *structure;
     bool only_keys, only_failed, has_failed;
-    uint32_t limit;      /* Maximum number of entries, or 0. */
+    uint32_t limit;       /* Maximum number of entries, or 0. */
     const uint8_t *block; /* The current block. */
     ProtobufCBinaryData prefix;
     uint32_t skip, seen; /* Entries of the current block to skip, and entries seen so far. */
     uint64_t bytes;
-    void **message;      /* Allocated in the arena. */
+    void **message; /* Allocated in the arena. */
     size_t count, capacity;
     void *(*build)(struct scan_state *state, const struct dict_entry *entry, const struct dict_value *value);
 };
@@ -167,7 +181,9 @@ struct scan_state {
 static void *build_entry(struct scan_state *state, const struct dict_entry *entry, const struct dict_value *value)
 {
     const struct stored_structure *structure = state->structure;
-    const struct dict_entry loaded = {entry->key, entry->key_bytes, value ? *value : (struct dict_value){.type = DICT_DATA}, entry->version, entry->expiry_ms};
+    const struct dict_entry loaded = {entry->key, entry->key_bytes,
+                                      value ? *value : (struct dict_value){.type = DICT_DATA}, entry->version,
+                                      entry->expiry_ms};
     struct entry_message *message = allocate(structure->past, sizeof *message);
     if (!message)
         return NULL;
@@ -232,7 +248,8 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 {
     struct scan_state *state = arg;
     struct dict_value value;
-    if (state->has_failed || is_full(state) || state->seen++ < state->skip || !dict_entry_has_prefix(entry, state->prefix.data, state->prefix.len) ||
+    if (state->has_failed || is_full(state) || state->seen++ < state->skip ||
+        !dict_entry_has_prefix(entry, state->prefix.data, state->prefix.len) ||
         (state->only_failed && is_active_job(state->structure, entry)))
         return;
     state->has_failed = !state->only_keys && !load_value(state->structure, entry, &value);
@@ -241,13 +258,14 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
     state->bytes += state->has_failed ? 0 : protobuf_c_message_get_packed_size(message);
 }
 
-/** Scans from the cursor *from, and sets it to the next cursor, or to 0 at the end. A cursor has the block in its low half, and the number of that block's
- *  entries already returned in its high half. */
+/** Scans from the cursor *from, and sets it to the next cursor, or to 0 at the end. A cursor has the block in its low
+ *  half, and the number of that block's entries already returned in its high half. */
 static bool scan(struct scan_state *state, uint64_t *from)
 {
     const struct stored_structure *structure = state->structure;
     uint32_t block = (uint32_t)*from, first = block;
-    for (state->skip = (uint32_t)(*from >> 32); block < structure->dict.used && block - first < REQUEST_BLOCKS_MAX; block++, state->skip = 0) {
+    for (state->skip = (uint32_t)(*from >> 32); block < structure->dict.used && block - first < REQUEST_BLOCKS_MAX;
+         block++, state->skip = 0) {
         const uint8_t *bytes = read_block(structure, block);
         state->block = bytes;
         state->seen = 0;
@@ -266,10 +284,12 @@ static bool scan(struct scan_state *state, uint64_t *from)
     return true;
 }
 
-bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
+bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *request,
+                             Mcomp__V1__DictScanResult *result)
 {
     struct stored_structure structure;
-    struct scan_state state = {.structure = &structure, .only_keys = request->only_keys, .prefix = request->prefix, .build = build_entry};
+    struct scan_state state = {
+        .structure = &structure, .only_keys = request->only_keys, .prefix = request->prefix, .build = build_entry};
     result->next = request->from;
     if (!open_structure(view, request->part, DICTIONARY, &structure) || !scan(&state, &result->next))
         return false;
@@ -278,10 +298,12 @@ bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__
     return true;
 }
 
-bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
+bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *request,
+                            Mcomp__V1__JobScanResult *result)
 {
     struct stored_structure structure;
-    struct scan_state state = {.structure = &structure, .only_failed = request->only_failed, .limit = request->limit, .build = build_job};
+    struct scan_state state = {
+        .structure = &structure, .only_failed = request->only_failed, .limit = request->limit, .build = build_job};
     result->next = request->from;
     if (!open_structure(view, request->part, QUEUE, &structure) || !scan(&state, &result->next))
         return false;
@@ -291,23 +313,27 @@ bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__J
 }
 
 /** Looks up a key. Sets *found to whether it exists, and returns false on error. */
-static bool find_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key, struct dict_entry *entry, bool *found)
+static bool find_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key,
+                       struct dict_entry *entry, bool *found)
 {
     if (key->len == 0 || key->len > DICT_KEY_BYTES_MAX) {
-        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", key->len, DICT_KEY_BYTES_MAX);
+        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", key->len,
+                      DICT_KEY_BYTES_MAX);
         return false;
     }
     uint64_t hash = dict_hash(&structure->dict, key->data, key->len);
     const uint8_t *block = read_block_of(structure, hash);
     if (!block)
         return false;
-    enum dict_status status = dict_get(block, structure->dict.generation, hash, key->data, (uint32_t)key->len, structure->now_us / US_PER_MS, entry);
+    enum dict_status status = dict_get(block, structure->dict.generation, hash, key->data, (uint32_t)key->len,
+                                       structure->now_us / US_PER_MS, entry);
     *found = status == DICT_DONE;
     return status != DICT_DAMAGED || report_damage(structure, 0);
 }
 
 /** Sets *message to a key's entry without the key, or to NULL if there is none. Returns false on error. */
-static bool get_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key, Mcomp__V1__DictEntry **message)
+static bool get_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key,
+                      Mcomp__V1__DictEntry **message)
 {
     struct dict_entry entry;
     struct dict_value value;
@@ -324,21 +350,25 @@ static bool get_entry(const struct stored_structure *structure, const ProtobufCB
     return *message;
 }
 
-bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
+bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__DictGet *get,
+                            Mcomp__V1__DictGetResult *result)
 {
     struct stored_structure structure;
     return open_structure(view, get->part, DICTIONARY, &structure) && get_entry(&structure, &get->key, &result->entry);
 }
 
-bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__V1__DictGetMany *get, Mcomp__V1__DictGetManyResult *result)
+bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__V1__DictGetMany *get,
+                                 Mcomp__V1__DictGetManyResult *result)
 {
     static Mcomp__V1__DictEntry missing = MCOMP__V1__DICT_ENTRY__INIT;
     struct stored_structure structure;
     if (get->n_keys == 0 || get->n_keys > WIRE_BATCH_KEYS_MAX) {
-        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "%zu keys: a batch takes 1 to %u", get->n_keys, WIRE_BATCH_KEYS_MAX);
+        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "%zu keys: a batch takes 1 to %u", get->n_keys,
+                      WIRE_BATCH_KEYS_MAX);
         return false;
     }
-    if (!open_structure(view, get->part, DICTIONARY, &structure) || !(result->entries = allocate(view, get->n_keys * sizeof(void *))))
+    if (!open_structure(view, get->part, DICTIONARY, &structure) ||
+        !(result->entries = allocate(view, get->n_keys * sizeof(void *))))
         return false;
     for (size_t bytes = 0; result->n_entries < get->n_keys && result->n_entries < REQUEST_BLOCKS_MAX;) {
         Mcomp__V1__DictEntry *entry;
@@ -352,7 +382,8 @@ bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__
     return true;
 }
 
-bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__DictPeek *peek, Mcomp__V1__Allowance *result)
+bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__DictPeek *peek,
+                             Mcomp__V1__Allowance *result)
 {
     const Mcomp__V1__DictAllow *allow = peek->allow;
     struct stored_structure structure;
@@ -360,7 +391,8 @@ bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__
     struct dict_step_result decision;
     struct dict_entry entry;
     bool found;
-    if (!open_structure(view, peek->part, DICTIONARY, &structure) || allow_message_parse(allow, &step, view->err) != MCOMP_OK ||
+    if (!open_structure(view, peek->part, DICTIONARY, &structure) ||
+        allow_message_parse(allow, &step, view->err) != MCOMP_OK ||
         !find_entry(&structure, &allow->key, &entry, &found))
         return false;
     if (found && entry.value.type != DICT_LIMIT) {
@@ -382,7 +414,8 @@ static bool find_job_number(const struct stored_structure *structure, const Mcom
     if (get->job_case == MCOMP__V1__JOB_GET__JOB_NUMBER)
         return true;
     if (get->job_case != MCOMP__V1__JOB_GET__JOB_KEY || get->key.len == 0 || get->key.len > JOB_UNIQUE_KEY_BYTES_MAX) {
-        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT, "the request needs a job's number, or a key of 1 to %u bytes", JOB_UNIQUE_KEY_BYTES_MAX);
+        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT,
+                      "the request needs a job's number, or a key of 1 to %u bytes", JOB_UNIQUE_KEY_BYTES_MAX);
         return false;
     }
     const uint8_t *block = read_block_of(structure, dict_hash(&structure->dict, get->key.data, get->key.len));
@@ -394,7 +427,8 @@ static bool find_job_number(const struct stored_structure *structure, const Mcom
     return true;
 }
 
-bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__JobGet *get, Mcomp__V1__JobGetResult *result)
+bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__JobGet *get,
+                           Mcomp__V1__JobGetResult *result)
 {
     struct stored_structure structure;
     struct dict_entry entry;
@@ -412,7 +446,8 @@ bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__Jo
     if (status != DICT_DONE)
         return status == DICT_REFUSED || report_damage(&structure, 0);
     result->job = load_value(&structure, &entry, &value) ? build_job(&state, &entry, &value) : NULL;
-    if (result->job && result->job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN && result->job->due_ms == 0) /* Its lease had expired. */
+    /* Its lease had expired. */
+    if (result->job && result->job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN && result->job->due_ms == 0)
         result->job->phase = MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING;
     return result->job;
 }
@@ -431,11 +466,14 @@ static bool count_log(const struct stored_structure *structure, struct structure
 {
     const struct dict *dict = &structure->dict;
     struct events_block_header newest;
-    return check_status(structure, dict->current, structure_read_log_block(source_of(structure), dict, dict->current, &newest)) &&
-           check_status(structure, events_oldest_block(dict), structure_count_log(source_of(structure), dict, &newest, usage));
+    return check_status(structure, dict->current,
+                        structure_read_log_block(source_of(structure), dict, dict->current, &newest)) &&
+           check_status(structure, events_oldest_block(dict),
+                        structure_count_log(source_of(structure), dict, &newest, usage));
 }
 
-static bool build_events(const struct snapshot_view *view, const uint8_t *block, const struct events_range *run, Mcomp__V1__LogReadResult *result)
+static bool build_events(const struct snapshot_view *view, const uint8_t *block, const struct events_range *run,
+                         Mcomp__V1__LogReadResult *result)
 {
     struct event_message *messages = allocate(view, (run->entries + 1) * sizeof *messages);
     result->entries = allocate(view, (run->entries + 1) * sizeof(void *));
@@ -443,11 +481,13 @@ static bool build_events(const struct snapshot_view *view, const uint8_t *block,
         return false;
     if (event_messages_init(messages, block + run->at, block + run->end, run->number, run->entries, result))
         return true;
-    (void)err_set(view->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken", run->number + result->n_entries);
+    (void)err_set(view->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken",
+                  run->number + result->n_entries);
     return false;
 }
 
-bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
+bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__LogRead *read,
+                            Mcomp__V1__LogReadResult *result)
 {
     struct stored_structure structure;
     struct structure_usage usage;
@@ -457,14 +497,16 @@ bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__L
     result->next = usage.next;
     if (read->after + 1 >= result->next) {
         if (read->wait_ms)
-            (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
+            (void)err_set(view->err, MCOMP_FAILED_PRECONDITION,
+                          "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
         return read->wait_ms == 0;
     }
     uint32_t number = events_find_block(&structure.dict, read->after + 1, read_block_header, &structure);
     const uint8_t *block = number == DICT_NO_BLOCK ? NULL : read_block(&structure, number);
     if (!block)
         return false;
-    if (!events_select(block, read->after + 1, read->most && read->most < READ_ENTRIES ? read->most : READ_ENTRIES, DICT_BLOCK_BYTES, &run))
+    if (!events_select(block, read->after + 1, read->most && read->most < READ_ENTRIES ? read->most : READ_ENTRIES,
+                       DICT_BLOCK_BYTES, &run))
         return report_damage(&structure, number);
     return build_events(view, block, &run, result);
 }
@@ -474,28 +516,39 @@ bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__L
 /** Counts the entries of a dictionary or the jobs of a queue. */
 static bool count_blocks(const struct stored_structure *structure, struct structure_usage *usage)
 {
-    const struct structure_count_time time = {.now_us = structure->now_us, .may_expire = !dict_clock_is_unused(&structure->clock)};
+    const struct structure_count_time time = {.now_us = structure->now_us,
+                                              .may_expire = !dict_clock_is_unused(&structure->clock)};
     uint8_t *buffer = allocate(structure->past, DICT_BLOCK_BYTES);
     for (uint32_t block = 0; block < structure->dict.used; block++)
-        if (!buffer || !check_status(structure, block, structure_count_block(source_of(structure), &structure->dict, block, &time, buffer, usage)))
+        if (!buffer ||
+            !check_status(structure, block,
+                          structure_count_block(source_of(structure), &structure->dict, block, &time, buffer, usage)))
             return false;
     structure_finish_count(&structure->dict, usage);
     return true;
 }
 
-bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result)
+bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open,
+                             Mcomp__V1__OpenPartResult *result)
 {
     struct stored_structure structure;
-    if (!open_structure(view, open->part, open->dict ? DICTIONARY : open->jobs ? QUEUE : open->log ? LOG : ANY, &structure))
+    if (!open_structure(view, open->part,
+                        open->dict   ? DICTIONARY
+                        : open->jobs ? QUEUE
+                        : open->log  ? LOG
+                                     : ANY,
+                        &structure))
         return false;
     if (open->dict && (bool)open->dict->cache != structure.dict.cache) {
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION,
-                      structure.dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
+                      structure.dict.cache ? "this is a cache: open it as one"
+                                           : "this is a dictionary, and no cache: open it as one");
         return false;
     }
     struct structure_usage usage = {0};
     struct part_message *message = allocate(view, sizeof *message);
-    if (!message || !(structure.dict.is_log ? count_log(&structure, &usage) : !open->count || count_blocks(&structure, &usage)))
+    if (!message ||
+        !(structure.dict.is_log ? count_log(&structure, &usage) : !open->count || count_blocks(&structure, &usage)))
         return false;
     part_message_init(message, &structure.dict, &usage, result);
     return true;

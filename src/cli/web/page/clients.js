@@ -1,63 +1,101 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Clients tab: traffic by program, summed over its processes and connections. */
-import { grid, fetchJson } from "./grid.js";
-import { bytes, count, el, fillTable, heading, plural, setText, table, escapeText } from "./text.js";
+import {grid, fetchJson} from "./grid.js";
+import {bytes, count, el, fillTable, heading, plural, setText, table, escapeText} from "./text.js";
 
 const ROWS = 200;
 
 /** Returns the label for a connection's user and program. @param {any} connection */
-const programOf = ({ user, program }) => `${user ? `${user}, ` : ""}${program ?? "unknown"}`;
+const programOf = ({user, program}) => `${user ? `${user}, ` : ""}${program ?? "unknown"}`;
 /** Returns the label for a connection's host and process. @param {any} connection */
-const processOf = ({ address, process_id }) => `${address?.replace(/:\d+$/, "") ?? "unknown"}${process_id ? `, pid ${process_id}` : ""}`;
+const processOf = ({address, process_id}) =>
+    `${address?.replace(/:\d+$/, "") ?? "unknown"}${process_id ? `, pid ${process_id}` : ""}`;
 
 /** Groups connections by name, sums their traffic, and sorts the groups.
  *  @param {any[]} connections @param {(connection: any) => string} nameOf @param {"read" | "written"} order */
 export function sumTraffic(connections, nameOf, order) {
-  /** @type {Map<string, {name: string, connections: any[], read: number, written: number}>} */
-  const sums = new Map();
-  for (const connection of connections) {
-    const name = nameOf(connection), sum = sums.get(name) ?? { name, connections: [], read: 0, written: 0 };
-    sum.connections.push(connection);
-    sum.read += connection.rate.read_bytes;
-    sum.written += connection.rate.written_bytes;
-    sums.set(name, sum);
-  }
-  return [...sums.values()].sort((a, b) => b[order] - a[order] || b.read + b.written - a.read - a.written || a.name.localeCompare(b.name));
+    /** @type {Map<string, {name: string, connections: any[], read: number, written: number}>} */
+    const sums = new Map();
+    for (const connection of connections) {
+        const name = nameOf(connection),
+            sum = sums.get(name) ?? {name, connections: [], read: 0, written: 0};
+        sum.connections.push(connection);
+        sum.read += connection.rate.read_bytes;
+        sum.written += connection.rate.written_bytes;
+        sums.set(name, sum);
+    }
+    return [...sums.values()].sort(
+        (a, b) => b[order] - a[order] || b.read + b.written - a.read - a.written || a.name.localeCompare(b.name),
+    );
 }
 
 /** Creates the Clients tab. @returns {import("./text.js").View} */
 export function createClientsTab() {
-  const caption = el("span"), programs = table("Programs"), more = el("p", { className: "muted small" }), expanded = new Set();
-  let /** @type {any[] | null} */ connections = null, /** @type {"read" | "written"} */ order = "written";
-  const cellsOf = (/** @type {ReturnType<typeof sumTraffic>[number]} */ sum) => [
-    count(sum.connections.length), `${bytes(sum.written)}/s`, `${bytes(sum.read)}/s`];
-  const orders = /** @type {const} */ (["written", "read"]).map((value) => el("button", { type: "button", role: "radio", value,
-    onclick: () => { order = value; draw(); } }, `Most ${value}`));
-  const draw = () => {
-    for (const button of orders)
-      button.setAttribute("aria-checked", String(button.value === order));
-    if (!connections)
-      return;
-    const sums = sumTraffic(connections, programOf, order), rows = sums.flatMap((sum) => {
-      const is_open = expanded.has(sum.name), go = () => { expanded[is_open ? "delete" : "add"](sum.name); draw(); };
-      const processes = is_open ? sumTraffic(sum.connections, processOf, order) : [];
-      return [{ key: sum.name, cells: [{ text: `${is_open ? "▾" : "▸"} ${escapeText(sum.name)}`, go }, ...cellsOf(sum)] },
-        ...processes.map((one) => ({ key: `${sum.name}\n${one.name}`, cells: [`\u2003${escapeText(one.name)}`, ...cellsOf(one)] }))];
-    });
-    setText(caption, `${plural(sums.length, "program")}, ${plural(connections.length, "connection")}`);
-    setText(more, rows.length > ROWS ? `These are the first ${ROWS} rows. mcomp clients prints all.` : "");
-    fillTable(programs, ["Program", ">Connections", ">Written", ">Read"], rows.slice(0, ROWS));
-  };
-  return {
-    nodes: [heading(grid.moment ? "Clients, now" : "Clients", caption), el("div", { className: "seg", role: "radiogroup", ariaLabel: "Order" }, orders),
-      programs, more],
-    draw,
-    load: async () => {
-      const { items, warning } = await fetchJson("clients", {}, true);
-      if (warning && !items.length)
-        throw new Error(warning);
-      connections = items;
-      return warning && `Some connections are missing: ${warning}`;
-    },
-  };
+    const caption = el("span"),
+        programs = table("Programs"),
+        more = el("p", {className: "muted small"}),
+        expanded = new Set();
+    let /** @type {any[] | null} */ connections = null,
+        /** @type {"read" | "written"} */ order = "written";
+    const cellsOf = (/** @type {ReturnType<typeof sumTraffic>[number]} */ sum) => [
+        count(sum.connections.length),
+        `${bytes(sum.written)}/s`,
+        `${bytes(sum.read)}/s`,
+    ];
+    const orders = /** @type {const} */ (["written", "read"]).map((value) =>
+        el(
+            "button",
+            {
+                type: "button",
+                role: "radio",
+                value,
+                onclick: () => {
+                    order = value;
+                    draw();
+                },
+            },
+            `Most ${value}`,
+        ),
+    );
+    const draw = () => {
+        for (const button of orders) button.setAttribute("aria-checked", String(button.value === order));
+        if (!connections) return;
+        const sums = sumTraffic(connections, programOf, order),
+            rows = sums.flatMap((sum) => {
+                const is_open = expanded.has(sum.name),
+                    go = () => {
+                        expanded[is_open ? "delete" : "add"](sum.name);
+                        draw();
+                    };
+                const processes = is_open ? sumTraffic(sum.connections, processOf, order) : [];
+                return [
+                    {
+                        key: sum.name,
+                        cells: [{text: `${is_open ? "▾" : "▸"} ${escapeText(sum.name)}`, go}, ...cellsOf(sum)],
+                    },
+                    ...processes.map((one) => ({
+                        key: `${sum.name}\n${one.name}`,
+                        cells: [`\u2003${escapeText(one.name)}`, ...cellsOf(one)],
+                    })),
+                ];
+            });
+        setText(caption, `${plural(sums.length, "program")}, ${plural(connections.length, "connection")}`);
+        setText(more, rows.length > ROWS ? `These are the first ${ROWS} rows. mcomp clients prints all.` : "");
+        fillTable(programs, ["Program", ">Connections", ">Written", ">Read"], rows.slice(0, ROWS));
+    };
+    return {
+        nodes: [
+            heading(grid.moment ? "Clients, now" : "Clients", caption),
+            el("div", {className: "seg", role: "radiogroup", ariaLabel: "Order"}, orders),
+            programs,
+            more,
+        ],
+        draw,
+        load: async () => {
+            const {items, warning} = await fetchJson("clients", {}, true);
+            if (warning && !items.length) throw new Error(warning);
+            connections = items;
+            return warning && `Some connections are missing: ${warning}`;
+        },
+    };
 }

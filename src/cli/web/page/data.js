@@ -1,27 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
-import { fillChanges, fillRegion } from "./changes.js";
-import { grid, fetchJson } from "./grid.js";
-import { showRange } from "./map.js";
-import { createRowsView } from "./rows.js";
-import { confirmRestore } from "./snapshots.js";
-import { READ_ONLY, bytes, clock, count, el, fillTable, heading, hex, setText, formatSeconds, table, escapeText, baseName } from "./text.js";
+import {fillChanges, fillRegion} from "./changes.js";
+import {grid, fetchJson} from "./grid.js";
+import {showRange} from "./map.js";
+import {createRowsView} from "./rows.js";
+import {confirmRestore} from "./snapshots.js";
+import {
+    READ_ONLY,
+    bytes,
+    clock,
+    count,
+    el,
+    fillTable,
+    heading,
+    hex,
+    setText,
+    formatSeconds,
+    table,
+    escapeText,
+    baseName,
+} from "./text.js";
 
 const ROWS = 200;
 
 /** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
 /** Callbacks that the panel gives to the tab.
- *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}} Navigation */
+ *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}}
+ *  Navigation */
 
-/** Returns the kind of structure that the region's name implies, or null. The contents are not checked. @param {Region} region */
-const structureOf = ({ name, type }) => /** @type {"dict" | "jobs" | "log" | null} */ (type ? null : /^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null);
+/** Returns the kind of structure that the region's name implies, or null. The contents are not checked. @param {Region}
+ *  region */
+const structureOf = ({name, type}) =>
+    /** @type {"dict" | "jobs" | "log" | null} */ (
+        type ? null : (/^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null)
+    );
 
 /** Describes what a region holds. @param {Region} region */
 function kindOf(region) {
-  const { structure } = region;
-  if (structure)
-    return structure.damaged ? "▲ damaged" : structure.kind === "queue" ? "jobs" : structure.kind;
-  return structureOf(region) ? "unknown" : "bytes";
+    const {structure} = region;
+    if (structure) return structure.damaged ? "▲ damaged" : structure.kind === "queue" ? "jobs" : structure.kind;
+    return structureOf(region) ? "unknown" : "bytes";
 }
 
 /** Returns a structure's name without the region's prefix, such as "dict/". @param {Region} region */
@@ -29,131 +47,294 @@ const structureName = (region) => region.name.slice(region.name.indexOf("/") + 1
 
 /** @param {Region} region @param {Navigation} navigation */
 function openRegion(region, navigation) {
-  showRange(region.at, region.end);
-  navigation.select(region);
+    showRange(region.at, region.end);
+    navigation.select(region);
 }
 
 /* ---- all regions ---- */
 
-/** Lists the regions, merging the parts of a dictionary that spans several nodes. `entries` is NaN if any part could not be read. */
+/** Lists the regions, merging the parts of a dictionary that spans several nodes. `entries` is NaN if any part could
+ *  not be read. */
 function listRegions() {
-  const all = new Map(grid.regions.map((region) => [region.name, { region, size: region.bytes, entries: Number(region.structure?.entries) }]));
-  for (const [name, { region, size, entries }] of all) {
-    const whole = region.part_of === null ? undefined : all.get(region.part_of);
-    if (whole === undefined)
-      continue;
-    whole.size += size;
-    whole.entries += entries;
-    all.delete(name);
-  }
-  return [...all.values()];
+    const all = new Map(
+        grid.regions.map((region) => [
+            region.name,
+            {region, size: region.bytes, entries: Number(region.structure?.entries)},
+        ]),
+    );
+    for (const [name, {region, size, entries}] of all) {
+        const whole = region.part_of === null ? undefined : all.get(region.part_of);
+        if (whole === undefined) continue;
+        whole.size += size;
+        whole.entries += entries;
+        all.delete(name);
+    }
+    return [...all.values()];
 }
 
 /** Draws the locks and their holders, sorted by number of waiters. @param {any} locks_table @param {any[]} locks */
 function drawLocks(locks_table, locks) {
-  fillTable(locks_table, ["Lock", "Held by", ">For", ">Waiting"], locks.toSorted((a, b) => b.waiting - a.waiting || b.total - a.total).map((lock) => {
-    const [first] = lock.holders, holder = (/** @type {any} */ one) => escapeText(one.user ? `${one.name}, ${one.user}` : one.name, 100);
-    const more = lock.total > 1 ? ` and ${lock.total - 1} more` : "", all = lock.holders.map(holder).join("\n");
-    return { key: lock.name, cells: [{ text: escapeText(lock.name), title: lock.shared ? "shared" : "" },
-      first ? { text: `${holder(first)}${more}`, title: all } : lock.unclaimed ? "its holder is expected back" : "free",
-      first ? formatSeconds(first.held_ms / 1000) : "", count(lock.waiting)] };
-  }));
+    fillTable(
+        locks_table,
+        ["Lock", "Held by", ">For", ">Waiting"],
+        locks
+            .toSorted((a, b) => b.waiting - a.waiting || b.total - a.total)
+            .map((lock) => {
+                const [first] = lock.holders,
+                    holder = (/** @type {any} */ one) =>
+                        escapeText(one.user ? `${one.name}, ${one.user}` : one.name, 100);
+                const more = lock.total > 1 ? ` and ${lock.total - 1} more` : "",
+                    all = lock.holders.map(holder).join("\n");
+                return {
+                    key: lock.name,
+                    cells: [
+                        {text: escapeText(lock.name), title: lock.shared ? "shared" : ""},
+                        first
+                            ? {text: `${holder(first)}${more}`, title: all}
+                            : lock.unclaimed
+                              ? "its holder is expected back"
+                              : "free",
+                        first ? formatSeconds(first.held_ms / 1000) : "",
+                        count(lock.waiting),
+                    ],
+                };
+            }),
+    );
 }
 
 /** Describes what a user with rights by name sees, and its quota. Returns "" for other users. */
 function describeQuota() {
-  if (!grid.quota || grid.moment)
-    return "";
-  const { user, names, read_names, quota_bytes, used_bytes, max_names, used_names } = grid.quota;
-  const limit = quota_bytes === null ? "(no limit)" : `of ${bytes(quota_bytes)}`;
-  return escapeText([names.length ? `User ${user} uses ${bytes(used_bytes)} ${limit} and ${used_names} of ${max_names} names, for ${names.join(", ")}.` : "",
-    read_names.length ? `${names.length ? "It" : `User ${user}`} may read ${read_names.join(", ")}.` : "", "Other regions are hidden."].join(" ").trim(), 1000);
+    if (!grid.quota || grid.moment) return "";
+    const {user, names, read_names, quota_bytes, used_bytes, max_names, used_names} = grid.quota;
+    const limit = quota_bytes === null ? "(no limit)" : `of ${bytes(quota_bytes)}`;
+    return escapeText(
+        [
+            names.length
+                ? `User ${user} uses ${bytes(used_bytes)} ${limit} and ${used_names} of ${max_names} names, for ${names.join(", ")}.`
+                : "",
+            read_names.length ? `${names.length ? "It" : `User ${user}`} may read ${read_names.join(", ")}.` : "",
+            "Other regions are hidden.",
+        ]
+            .join(" ")
+            .trim(),
+        1000,
+    );
 }
 
 /** Creates the list of all regions and locks. @param {Navigation} navigation @returns {View} */
 function createRegionList(navigation) {
-  let /** @type {any[]} */ locks = [], limit = ROWS;
-  const hint = "Find a region", caption = el("span"), regions = table("Regions"), held = el("span"), locks_table = table("Locks");
-  const search = el("input", { className: "search", placeholder: hint, ariaLabel: hint, spellcheck: false, autocomplete: "off", oninput: () => { draw(); } });
-  const more = el("button", { type: "button", className: "do", hidden: true, onclick: () => { limit += ROWS; draw(); } }, "Show more");
-  const locks_box = el("div", { className: "after", hidden: true }, heading("Locks", held), locks_table);
-  const quota = el("p", { className: "muted small" });
-  const draw = () => {
-    setText(quota, describeQuota());
-    const matchesSearch = (/** @type {{name: string}} */ { name }) => name.toLowerCase().includes(search.value.toLowerCase());
-    const all = listRegions(), found = all.filter(({ region }) => matchesSearch(region)), lock_names = new Set(locks.map((lock) => lock.name));
-    setText(caption, grid.regions_ms ? `${Math.min(limit, found.length)} of ${all.length}` : grid.regions_problem ? "unknown" : "loading …");
-    more.hidden = found.length <= limit;
-    fillTable(regions, ["Region", "Kind", ">Entries", ">Size"], found.slice(0, limit).map(({ region, size, entries }) => ({ key: region.name, cells: [
-      { text: escapeText(region.name), go: () => { openRegion(region, navigation); } },
-      `${lock_names.has(region.name) ? "lock" : kindOf(region)}${region.is_read_only ? ", read-only" : ""}`,
-      !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries), bytes(size)] })));
-    locks_box.hidden = locks.length === 0;
-    setText(held, `${locks.filter((lock) => lock.total).length} held`);
-    drawLocks(locks_table, locks.filter(matchesSearch));
-  };
-  return {
-    nodes: [search, heading("Regions", caption), quota, regions, more, locks_box],
-    draw,
-    problem: () => grid.regions_problem && `${grid.regions_problem}${grid.regions_ms ? ` Shown is what was known at ${clock(grid.regions_ms)}.` : ""}`,
-    load: async () => {
-      if (grid.moment)
-        return "";
-      const { items, warning } = await fetchJson("locks", {}, true);
-      locks = items;
-      return warning && `Some locks may be missing: ${warning}`;
-    },
-  };
+    let /** @type {any[]} */ locks = [],
+        limit = ROWS;
+    const hint = "Find a region",
+        caption = el("span"),
+        regions = table("Regions"),
+        held = el("span"),
+        locks_table = table("Locks");
+    const search = el("input", {
+        className: "search",
+        placeholder: hint,
+        ariaLabel: hint,
+        spellcheck: false,
+        autocomplete: "off",
+        oninput: () => {
+            draw();
+        },
+    });
+    const more = el(
+        "button",
+        {
+            type: "button",
+            className: "do",
+            hidden: true,
+            onclick: () => {
+                limit += ROWS;
+                draw();
+            },
+        },
+        "Show more",
+    );
+    const locks_box = el("div", {className: "after", hidden: true}, heading("Locks", held), locks_table);
+    const quota = el("p", {className: "muted small"});
+    const draw = () => {
+        setText(quota, describeQuota());
+        const matchesSearch = (/** @type {{name: string}} */ {name}) =>
+            name.toLowerCase().includes(search.value.toLowerCase());
+        const all = listRegions(),
+            found = all.filter(({region}) => matchesSearch(region)),
+            lock_names = new Set(locks.map((lock) => lock.name));
+        setText(
+            caption,
+            grid.regions_ms
+                ? `${Math.min(limit, found.length)} of ${all.length}`
+                : grid.regions_problem
+                  ? "unknown"
+                  : "loading …",
+        );
+        more.hidden = found.length <= limit;
+        fillTable(
+            regions,
+            ["Region", "Kind", ">Entries", ">Size"],
+            found.slice(0, limit).map(({region, size, entries}) => ({
+                key: region.name,
+                cells: [
+                    {
+                        text: escapeText(region.name),
+                        go: () => {
+                            openRegion(region, navigation);
+                        },
+                    },
+                    `${lock_names.has(region.name) ? "lock" : kindOf(region)}${region.is_read_only ? ", read-only" : ""}`,
+                    !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries),
+                    bytes(size),
+                ],
+            })),
+        );
+        locks_box.hidden = locks.length === 0;
+        setText(held, `${locks.filter((lock) => lock.total).length} held`);
+        drawLocks(locks_table, locks.filter(matchesSearch));
+    };
+    return {
+        nodes: [search, heading("Regions", caption), quota, regions, more, locks_box],
+        draw,
+        problem: () =>
+            grid.regions_problem &&
+            `${grid.regions_problem}${grid.regions_ms ? ` Shown is what was known at ${clock(grid.regions_ms)}.` : ""}`,
+        load: async () => {
+            if (grid.moment) return "";
+            const {items, warning} = await fetchJson("locks", {}, true);
+            locks = items;
+            return warning && `Some locks may be missing: ${warning}`;
+        },
+    };
 }
 
 /* ---- one region ---- */
 
 /** Creates a button that returns to the list of regions. @param {string} label @param {Navigation} navigation */
-const backButton = (label, navigation) => el("p", {}, el("button", { className: "do", type: "button", onclick: () => { navigation.select(null); } }, label));
+const backButton = (label, navigation) =>
+    el(
+        "p",
+        {},
+        el(
+            "button",
+            {
+                className: "do",
+                type: "button",
+                onclick: () => {
+                    navigation.select(null);
+                },
+            },
+            label,
+        ),
+    );
 
-/** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null in the live view.
+/** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null
+ *  in the live view.
  *  @param {Region} region */
 function restoreButton(region) {
-  const moment = grid.base ?? grid.moment;
-  return moment ? el("p", {}, el("button", { className: "do", type: "button", disabled: !grid.write, title: grid.write ? "" : READ_ONLY,
-    onclick: () => { confirmRestore(moment, baseName(region.name)); } }, `Bring it back as it was at ${clock(moment.ms)}`)) : null;
+    const moment = grid.base ?? grid.moment;
+    return moment
+        ? el(
+              "p",
+              {},
+              el(
+                  "button",
+                  {
+                      className: "do",
+                      type: "button",
+                      disabled: !grid.write,
+                      title: grid.write ? "" : READ_ONLY,
+                      onclick: () => {
+                          confirmRestore(moment, baseName(region.name));
+                      },
+                  },
+                  `Bring it back as it was at ${clock(moment.ms)}`,
+              ),
+          )
+        : null;
 }
 
 /** Creates the view of one region's contents. @param {Region} region @param {Navigation} navigation @returns {View} */
 function createRegionView(region, navigation) {
-  const caption = el("span"), place = el("p", { className: "muted small" }), structure = structureOf(region);
-  const rows = structure ? createRowsView(structure, structureName(region), caption, navigation.reload) : null;
-  const draw = () => { // look the region up again: it may have been selected at another point in time, or been dropped or moved since
-    const current = grid.regions.find((one) => one.name === region.name);
-    const absent = grid.regions_ms ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.` : "";
-    const advice = structure ? "" : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
-    setText(place, current ? `${kindOf(current)}, ${bytes(current.bytes)} at ${hex(current.at, grid.digits)}${advice}` : absent);
-  };
-  return { nodes: [backButton("‹ All regions", navigation), heading(escapeText(region.name), caption), place, ...rows?.nodes ?? [], restoreButton(region)],
-    draw, load: rows?.load };
+    const caption = el("span"),
+        place = el("p", {className: "muted small"}),
+        structure = structureOf(region);
+    const rows = structure ? createRowsView(structure, structureName(region), caption, navigation.reload) : null;
+    // look the region up again: it may have been selected at another point in time, or been dropped or moved since
+    const draw = () => {
+        const current = grid.regions.find((one) => one.name === region.name);
+        const absent = grid.regions_ms
+            ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.`
+            : "";
+        const advice = structure
+            ? ""
+            : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
+        setText(
+            place,
+            current
+                ? `${kindOf(current)}, ${bytes(current.bytes)} at ${hex(current.at, grid.digits)}${advice}`
+                : absent,
+        );
+    };
+    return {
+        nodes: [
+            backButton("‹ All regions", navigation),
+            heading(escapeText(region.name), caption),
+            place,
+            ...(rows?.nodes ?? []),
+            restoreButton(region),
+        ],
+        draw,
+        load: rows?.load,
+    };
 }
 
 /* ---- comparison ---- */
 
-/** Creates the view of the differences between two points in time. @param {Region | null} region @param {Navigation} navigation @returns {View} */
+/** Creates the view of the differences between two points in time. @param {Region | null} region @param {Navigation}
+ *  navigation @returns {View} */
 function createComparison(region, navigation) {
-  const parts = { found: el("span"), regions: table("Changed regions"), entries: table("What differs"),
-    remark: el("p", { className: "muted small", role: "status" }) };
-  if (region) {
-    return { nodes: [backButton("‹ All changes", navigation), heading(escapeText(region.name), parts.found), parts.entries, parts.remark,
-      restoreButton(region)],
-      load: () => fillRegion(parts, region, structureOf(region) === "dict" ? structureName(region) : null, navigation.showByte) };
-  }
-  const select = (/** @type {any} */ { name, address_str, length_str }) => {
-    const at = Number(address_str), size = Number(length_str);
-    openRegion({ name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null }, navigation);
-  };
-  return { nodes: [heading("Changed", parts.found), parts.regions, parts.remark], load: () => fillChanges(parts, select) };
+    const parts = {
+        found: el("span"),
+        regions: table("Changed regions"),
+        entries: table("What differs"),
+        remark: el("p", {className: "muted small", role: "status"}),
+    };
+    if (region) {
+        return {
+            nodes: [
+                backButton("‹ All changes", navigation),
+                heading(escapeText(region.name), parts.found),
+                parts.entries,
+                parts.remark,
+                restoreButton(region),
+            ],
+            load: () =>
+                fillRegion(
+                    parts,
+                    region,
+                    structureOf(region) === "dict" ? structureName(region) : null,
+                    navigation.showByte,
+                ),
+        };
+    }
+    const select = (/** @type {any} */ {name, address_str, length_str}) => {
+        const at = Number(address_str),
+            size = Number(length_str);
+        openRegion(
+            {name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null},
+            navigation,
+        );
+    };
+    return {
+        nodes: [heading("Changed", parts.found), parts.regions, parts.remark],
+        load: () => fillChanges(parts, select),
+    };
 }
 
-/** Creates the Data tab. @param {Region | null} region the selected region @param {Navigation} navigation @returns {View} */
+/** Creates the Data tab. @param {Region | null} region the selected region @param {Navigation} navigation @returns
+ *  {View} */
 export function createDataTab(region, navigation) {
-  if (grid.base)
-    return createComparison(region, navigation);
-  return region ? createRegionView(region, navigation) : createRegionList(navigation);
+    if (grid.base) return createComparison(region, navigation);
+    return region ? createRegionView(region, navigation) : createRegionList(navigation);
 }

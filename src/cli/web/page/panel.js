@@ -1,112 +1,145 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The panel next to the map. It shows one tab, reloads it periodically, and warns when its contents are incomplete or stale. */
-import { createBytesTab } from "./bytes.js";
-import { createClientsTab } from "./clients.js";
-import { createDataTab } from "./data.js";
-import { grid, now, sleep, whenVisible } from "./grid.js";
-import { showRange } from "./map.js";
-import { pollSoon, memory } from "./memory.js";
-import { createOverviewTab } from "./overview.js";
-import { $, PAGE, clock, el, errorText, setText, escapeText } from "./text.js";
+/** The panel next to the map. It shows one tab, reloads it periodically, and warns when its contents are incomplete or
+ *  stale. */
+import {createBytesTab} from "./bytes.js";
+import {createClientsTab} from "./clients.js";
+import {createDataTab} from "./data.js";
+import {grid, now, sleep, whenVisible} from "./grid.js";
+import {showRange} from "./map.js";
+import {pollSoon, memory} from "./memory.js";
+import {createOverviewTab} from "./overview.js";
+import {$, PAGE, clock, el, errorText, setText, escapeText} from "./text.js";
 
-const RELOAD_MS = 2000, TYPING_MS = 120, SLOW_MS = 5000;
+const RELOAD_MS = 2000,
+    TYPING_MS = 120,
+    SLOW_MS = 5000;
 
 /** @typedef {import("./text.js").View} View */
 
 /** The panel's selection. */
 export const shown = {
-  tab: "overview",
-  /** @type {import("./grid.js").Region | null} the region open in the Data tab */ region: null,
-  /** The address shown in the Bytes tab. */ address: 0,
+    tab: "overview",
+    /** @type {import("./grid.js").Region | null} the region open in the Data tab */ region: null,
+    /** The address shown in the Bytes tab. */ address: 0,
 };
 
 /** @type {import("./data.js").Navigation} */
 const navigation = {
-  select: (region) => { shown.region = region; rebuildPanel(); },
-  showByte: (address) => {
-    shown.address = address;
-    showRange(address - address % 256, address - address % 256 + 256);
-    openTab("bytes");
-  },
-  reload: () => { void reload(); },
+    select: (region) => {
+        shown.region = region;
+        rebuildPanel();
+    },
+    showByte: (address) => {
+        shown.address = address;
+        showRange(address - (address % 256), address - (address % 256) + 256);
+        openTab("bytes");
+    },
+    reload: () => {
+        void reload();
+    },
 };
 
 /** @type {Record<string, {label: string, create: () => View}>} */
 const TABS = {
-  overview: { label: "Overview", create: createOverviewTab },
-  data: { label: "Data", create: () => createDataTab(shown.region, navigation) },
-  bytes: { label: "Bytes", create: () => createBytesTab(shown.address) },
-  clients: { label: "Clients", create: createClientsTab },
+    overview: {label: "Overview", create: createOverviewTab},
+    data: {label: "Data", create: () => createDataTab(shown.region, navigation)},
+    bytes: {label: "Bytes", create: () => createBytesTab(shown.address)},
+    clients: {label: "Clients", create: createClientsTab},
 };
 
-/** Creates the state of an open tab. `loaded_ms` is the time of its last successful load, and `loading_ms` the start of the load in progress; each is 0 if
- *  there is none.
+/** Creates the state of an open tab. `loaded_ms` is the time of its last successful load, and `loading_ms` the start of
+ *  the load in progress; each is 0 if there is none.
  *  @param {View} view */
-const createTabState = (view) => ({ view, notice: el("p", { className: "notice", role: "status" }), error: "", warning: "", loaded_ms: 0, loading_ms: 0 });
-let current = createTabState({ nodes: [] }), loads = 0;
+const createTabState = (view) => ({
+    view,
+    notice: el("p", {className: "notice", role: "status"}),
+    error: "",
+    warning: "",
+    loaded_ms: 0,
+    loading_ms: 0,
+});
+let current = createTabState({nodes: []}),
+    loads = 0;
 
 /** Redraws the open tab without fetching. */
 export function drawPanel() {
-  const { view, notice, error, warning, loaded_ms, loading_ms } = current;
-  const failure = error || (loading_ms && now() - loading_ms > SLOW_MS ? "Waiting for a response." : "");
-  const text = view.problem?.() || (failure ? `${failure}${loaded_ms ? ` Shown is what was known at ${clock(loaded_ms)}.` : ""}` : warning);
-  setText(notice, text && `▲ ${escapeText(text, 1000)}`);
-  view.draw?.();
+    const {view, notice, error, warning, loaded_ms, loading_ms} = current;
+    const failure = error || (loading_ms && now() - loading_ms > SLOW_MS ? "Waiting for a response." : "");
+    const text =
+        view.problem?.() ||
+        (failure ? `${failure}${loaded_ms ? ` Shown is what was known at ${clock(loaded_ms)}.` : ""}` : warning);
+    setText(notice, text && `▲ ${escapeText(text, 1000)}`);
+    view.draw?.();
 }
 
 async function reload() {
-  const number = ++loads, tab = current, isCurrent = () => number === loads;
-  tab.loading_ms = now();
-  await sleep(TYPING_MS);
-  if (!isCurrent())
-    return;
-  let error = "", warning = "";
-  try {
-    warning = await tab.view.load?.(isCurrent) ?? "";
-  } catch (failure) {
-    error = errorText(failure);
-  }
-  if (!isCurrent())
-    return;
-  Object.assign(tab, { error, warning, loading_ms: 0, loaded_ms: error ? tab.loaded_ms : now() });
-  drawPanel();
+    const number = ++loads,
+        tab = current,
+        isCurrent = () => number === loads;
+    tab.loading_ms = now();
+    await sleep(TYPING_MS);
+    if (!isCurrent()) return;
+    let error = "",
+        warning = "";
+    try {
+        warning = (await tab.view.load?.(isCurrent)) ?? "";
+    } catch (failure) {
+        error = errorText(failure);
+    }
+    if (!isCurrent()) return;
+    Object.assign(tab, {error, warning, loading_ms: 0, loaded_ms: error ? tab.loaded_ms : now()});
+    drawPanel();
 }
 
 /** Rebuilds the open tab. */
 export function rebuildPanel() {
-  const body = $("body");
-  current = createTabState(TABS[shown.tab].create());
-  body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));
-  body.scrollTop = 0;
-  body.ariaLabel = TABS[shown.tab].label;
-  for (const button of $("tabs").children)
-    button.setAttribute("aria-selected", String(button.dataset.tab === shown.tab));
-  memory.selected_page = shown.tab === "bytes" && shown.address < grid.total ? Math.floor(shown.address / PAGE) : null;
-  pollSoon();
-  drawPanel();
-  void reload();
+    const body = $("body");
+    current = createTabState(TABS[shown.tab].create());
+    body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));
+    body.scrollTop = 0;
+    body.ariaLabel = TABS[shown.tab].label;
+    for (const button of $("tabs").children)
+        button.setAttribute("aria-selected", String(button.dataset.tab === shown.tab));
+    memory.selected_page =
+        shown.tab === "bytes" && shown.address < grid.total ? Math.floor(shown.address / PAGE) : null;
+    pollSoon();
+    drawPanel();
+    void reload();
 }
 
 /** Switches the panel to a tab. @param {string} tab */
 export function openTab(tab) {
-  shown.tab = tab;
-  rebuildPanel();
+    shown.tab = tab;
+    rebuildPanel();
 }
 
 export function initPanel() {
-  $("tabs").append(...Object.entries(TABS).map(([tab, { label }]) => {
-    const button = el("button", { type: "button", role: "tab", onclick: () => { openTab(tab); } }, label);
-    button.dataset.tab = tab;
-    return button;
-  }));
-  $("health").onclick = () => { openTab("overview"); };
-  rebuildPanel();
-  void (async () => {
-    for (;;) {
-      await sleep(RELOAD_MS);
-      await whenVisible();
-      if (!current.loading_ms)
-        void reload();
-    }
-  })();
+    $("tabs").append(
+        ...Object.entries(TABS).map(([tab, {label}]) => {
+            const button = el(
+                "button",
+                {
+                    type: "button",
+                    role: "tab",
+                    onclick: () => {
+                        openTab(tab);
+                    },
+                },
+                label,
+            );
+            button.dataset.tab = tab;
+            return button;
+        }),
+    );
+    $("health").onclick = () => {
+        openTab("overview");
+    };
+    rebuildPanel();
+    void (async () => {
+        for (;;) {
+            await sleep(RELOAD_MS);
+            await whenVisible();
+            if (!current.loading_ms) void reload();
+        }
+    })();
 }

@@ -1,30 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The timeline. Its handle selects a snapshot, or any time that the journals cover, for the whole page. A second handle selects a moment to compare with. */
-import { grid, isLive, fetchJson, listen, nodesDown, now, repeat, setMoments } from "./grid.js";
-import { drawHistory, pollHistory, journal } from "./history.js";
-import { $, clock, dateTime, el, errorText, plural, setText, formatSeconds } from "./text.js";
+/** The timeline. Its handle selects a snapshot, or any time that the journals cover, for the whole page. A second
+ *  handle selects a moment to compare with. */
+import {grid, isLive, fetchJson, listen, nodesDown, now, repeat, setMoments} from "./grid.js";
+import {drawHistory, pollHistory, journal} from "./history.js";
+import {$, clock, dateTime, el, errorText, plural, setText, formatSeconds} from "./text.js";
 
 const KEY = "◆ snapshot \u2002▲ event \u2002height: operations";
-const HOURS = [1 / 6, 1, 6, 24, 168], EDGE = 16, REACH = 160, NEAR = 8, DAY_MS = 86400000, DEBOUNCE_MS = 250, COMPARED_MS = 60000;
+const HOURS = [1 / 6, 1, 6, 24, 168],
+    EDGE = 16,
+    REACH = 160,
+    NEAR = 8,
+    DAY_MS = 86400000,
+    DEBOUNCE_MS = 250,
+    COMPARED_MS = 60000;
 const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seconds) => seconds * 1000);
 
 /** @typedef {import("./grid.js").Moment} Moment */
 /** @type {Moment[]} the nodes' snapshots, oldest first */
 let moments = [];
-let hours = 1, until = 0; // `until` freezes the right end while the past is shown; 0 follows the clock
+let hours = 1,
+    until = 0; // `until` freezes the right end while the past is shown; 0 follows the clock
 /** Returns true if each second since `journal.start_ms` can be shown. */
 const hasJournal = () => journal.start_ms > 0;
 
-/** The handles' positions: `to` is the shown moment (null for now), and `from` the one to compare with. Moves are debounced, since each moment costs a file
- *  on the server.
+/** The handles' positions: `to` is the shown moment (null for now), and `from` the one to compare with. Moves are
+ *  debounced, since each moment costs a file on the server.
  *  @type {{to: Moment | null, from: Moment | null}} */
-const handles = { to: null, from: null };
+const handles = {to: null, from: null};
 /** @type {any} */
 let debounce = null;
 
-export const timelineCallbacks = { compared: () => {} };
+export const timelineCallbacks = {compared: () => {}};
 /** State of the snapshot list. `problem` explains why the list is unknown or incomplete. */
-export const snapshots = { newest_first: /** @type {Moment[]} */ ([]), is_known: false, problem: "" };
+export const snapshots = {newest_first: /** @type {Moment[]} */ ([]), is_known: false, problem: ""};
 
 const lineCanvas = () => /** @type {HTMLCanvasElement} */ ($("line"));
 const end = () => until || now();
@@ -33,294 +41,377 @@ const timeToX = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (lineCan
 
 /* ---- drawing ---- */
 
-/** Draws the time axis. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} wide @param {number} bottom */
+/** Draws the time axis. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number}
+ *  wide @param {number} bottom */
 function drawScale(context, css, wide, bottom) {
-  const length = hours * 3600000, gap = NICE_MS.find((ms) => ms / length * wide > 70) ?? DAY_MS, shift = new Date().getTimezoneOffset() * 60000;
-  context.fillStyle = css("strong");
-  context.fillRect(EDGE, bottom, wide - 2 * EDGE, 1);
-  for (let ms = Math.ceil((end() - length - shift) / gap) * gap + shift; ms <= end(); ms += gap) {
-    const x = timeToX(ms);
-    if (x < 30 || x > wide - 30)
-      continue;
+    const length = hours * 3600000,
+        gap = NICE_MS.find((ms) => (ms / length) * wide > 70) ?? DAY_MS,
+        shift = new Date().getTimezoneOffset() * 60000;
     context.fillStyle = css("strong");
-    context.fillRect(x, bottom, 1, 4);
-    context.fillStyle = css("muted");
-    context.fillText(gap >= DAY_MS ? new Date(ms).toLocaleDateString() : clock(ms).replace(/:\d\d(?=\D*$)/, ""), x, bottom + 14);
-  }
+    context.fillRect(EDGE, bottom, wide - 2 * EDGE, 1);
+    for (let ms = Math.ceil((end() - length - shift) / gap) * gap + shift; ms <= end(); ms += gap) {
+        const x = timeToX(ms);
+        if (x < 30 || x > wide - 30) continue;
+        context.fillStyle = css("strong");
+        context.fillRect(x, bottom, 1, 4);
+        context.fillStyle = css("muted");
+        context.fillText(
+            gap >= DAY_MS ? new Date(ms).toLocaleDateString() : clock(ms).replace(/:\d\d(?=\D*$)/, ""),
+            x,
+            bottom + 14,
+        );
+    }
 }
 
-/** Draws one of the timeline's handles. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} bottom @param {Moment |
- *  null} moment @param {string} letter */
+/** Draws one of the timeline's handles. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css
+ *  @param {number} bottom @param {Moment | null} moment @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
-  const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
-  context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
-  if (letter)
-    context.fillRect(x - 0.75, bottom - 22, 1.5, 22);
-  context.beginPath();
-  context.arc(x, letter ? bottom - 22 : bottom, letter ? 9 : 6, 0, 7);
-  context.fill();
-  context.fillStyle = css("on-accent");
-  context.font = `600 11px ${css("sans")}`;
-  context.fillText(letter, x, bottom - 18);
+    const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
+    context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
+    if (letter) context.fillRect(x - 0.75, bottom - 22, 1.5, 22);
+    context.beginPath();
+    context.arc(x, letter ? bottom - 22 : bottom, letter ? 9 : 6, 0, 7);
+    context.fill();
+    context.fillStyle = css("on-accent");
+    context.font = `600 11px ${css("sans")}`;
+    context.fillText(letter, x, bottom - 18);
 }
 
 function drawLine() {
-  const canvas = lineCanvas(), wide = canvas.clientWidth, high = canvas.clientHeight, dpr = Math.min(2, devicePixelRatio || 1);
-  const context = canvas.getContext("2d");
-  const style = getComputedStyle(document.documentElement), css = (/** @type {string} */ name) => style.getPropertyValue(`--${name}`).trim();
-  if (!context)
-    return;
-  canvas.width = Math.round(wide * dpr);
-  canvas.height = Math.round(high * dpr);
-  context.scale(dpr, dpr);
-  context.font = `11px ${css("sans")}`;
-  context.textAlign = "center";
-  const bottom = high - 18;
-  if (handles.from && handles.to) {
-    const x = timeToX(handles.from.ms);
-    context.globalAlpha = 0.16;
-    context.fillStyle = css("accent");
-    context.fillRect(x, bottom - 22, timeToX(handles.to.ms) - x, 22);
-    context.globalAlpha = 1;
-  }
-  drawScale(context, css, wide, bottom);
-  drawHistory({ context, css, left: EDGE, right: wide - EDGE, top: 14, bottom, xOf: timeToX });
-  for (const moment of moments) {
-    const x = timeToX(moment.ms), size = moment.file === handles.to?.file && !handles.from ? 8 : 5;
-    if (x < EDGE)
-      continue;
-    context.fillStyle = css("accent");
-    context.beginPath();
-    context.moveTo(x, bottom - size);
-    context.lineTo(x + size, bottom);
-    context.lineTo(x, bottom + size);
-    context.lineTo(x - size, bottom);
-    context.fill();
-  }
-  if (handles.from)
-    drawHandle(context, css, bottom, handles.from, "A");
-  if (handles.from || !handles.to?.round)
-    drawHandle(context, css, bottom, handles.to, handles.from ? "B" : "");
+    const canvas = lineCanvas(),
+        wide = canvas.clientWidth,
+        high = canvas.clientHeight,
+        dpr = Math.min(2, devicePixelRatio || 1);
+    const context = canvas.getContext("2d");
+    const style = getComputedStyle(document.documentElement),
+        css = (/** @type {string} */ name) => style.getPropertyValue(`--${name}`).trim();
+    if (!context) return;
+    canvas.width = Math.round(wide * dpr);
+    canvas.height = Math.round(high * dpr);
+    context.scale(dpr, dpr);
+    context.font = `11px ${css("sans")}`;
+    context.textAlign = "center";
+    const bottom = high - 18;
+    if (handles.from && handles.to) {
+        const x = timeToX(handles.from.ms);
+        context.globalAlpha = 0.16;
+        context.fillStyle = css("accent");
+        context.fillRect(x, bottom - 22, timeToX(handles.to.ms) - x, 22);
+        context.globalAlpha = 1;
+    }
+    drawScale(context, css, wide, bottom);
+    drawHistory({context, css, left: EDGE, right: wide - EDGE, top: 14, bottom, xOf: timeToX});
+    for (const moment of moments) {
+        const x = timeToX(moment.ms),
+            size = moment.file === handles.to?.file && !handles.from ? 8 : 5;
+        if (x < EDGE) continue;
+        context.fillStyle = css("accent");
+        context.beginPath();
+        context.moveTo(x, bottom - size);
+        context.lineTo(x + size, bottom);
+        context.lineTo(x, bottom + size);
+        context.lineTo(x - size, bottom);
+        context.fill();
+    }
+    if (handles.from) drawHandle(context, css, bottom, handles.from, "A");
+    if (handles.from || !handles.to?.round) drawHandle(context, css, bottom, handles.to, handles.from ? "B" : "");
 }
 
-/** Updates a handle's ARIA slider attributes for screen readers. @param {any} handle @param {Moment | null} moment @param {string} text */
+/** Updates a handle's ARIA slider attributes for screen readers. @param {any} handle @param {Moment | null} moment
+ *  @param {string} text */
 function updateSlider(handle, moment, text) {
-  const values = { "aria-valuetext": text, "aria-valuemin": "0", "aria-valuemax": String(hasJournal() ? hours * 3600 : moments.length),
-    "aria-valuenow": String(hasJournal() ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000)) :
-      moment ? Math.max(0, moments.findIndex((one) => one.file === moment.file)) : moments.length) };
-  for (const [name, value] of Object.entries(values)) {
-    if (handle.getAttribute(name) !== value)
-      handle.setAttribute(name, value);
-  }
+    const values = {
+        "aria-valuetext": text,
+        "aria-valuemin": "0",
+        "aria-valuemax": String(hasJournal() ? hours * 3600 : moments.length),
+        "aria-valuenow": String(
+            hasJournal()
+                ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000))
+                : moment
+                  ? Math.max(
+                        0,
+                        moments.findIndex((one) => one.file === moment.file),
+                    )
+                  : moments.length,
+        ),
+    };
+    for (const [name, value] of Object.entries(values)) {
+        if (handle.getAttribute(name) !== value) handle.setAttribute(name, value);
+    }
 }
 
 function drawClock() {
-  const { to, from } = handles, ago = (/** @type {Moment} */ moment) => `${formatSeconds((now() - moment.ms) / 1000)} ago`, down = nodesDown().length;
-  const trouble = !isLive() ? grid.last_sample_ms ? "▲ Not live" : "Connecting" :
-    down === grid.nodes ? "▲ Grid down" : down ? `▲ ${plural(down, "node")} down` : "";
-  const advice = hasJournal() ? "Click the line, or type @16:44:10, to go back." : moments.length ? "Click a snapshot to go back." : "";
-  setText($("clock"), from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()));
-  setText($("hint"), `${advice} \u2002${KEY}`);
-  $("live").disabled = !to;
-  $("live").classList.toggle("bad", Boolean(trouble));
-  setText($("live"), to ? "Back to now" : trouble || "● Live");
-  setText($("compare"), from ? "End comparison" : "Compare");
-  $("compare").disabled = !from && !hasJournal() && moments.length < 2;
-  $("compare").title = $("compare").disabled ? journal.problem || "There have to be two snapshots, or a journal" : "";
-  updateSlider($("line"), to, to ? `${clock(to.ms)}, ${ago(to)}` : "now");
-  $("before").hidden = !from;
-  if (from) {
-    updateSlider($("before"), from, `${clock(from.ms)}, ${ago(from)}`);
-    $("before").style.left = `${Math.max(EDGE, timeToX(from.ms)) - 12}px`;
-  }
+    const {to, from} = handles,
+        ago = (/** @type {Moment} */ moment) => `${formatSeconds((now() - moment.ms) / 1000)} ago`,
+        down = nodesDown().length;
+    const trouble = !isLive()
+        ? grid.last_sample_ms
+            ? "▲ Not live"
+            : "Connecting"
+        : down === grid.nodes
+          ? "▲ Grid down"
+          : down
+            ? `▲ ${plural(down, "node")} down`
+            : "";
+    const advice = hasJournal()
+        ? "Click the line, or type @16:44:10, to go back."
+        : moments.length
+          ? "Click a snapshot to go back."
+          : "";
+    setText(
+        $("clock"),
+        from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()),
+    );
+    setText($("hint"), `${advice} \u2002${KEY}`);
+    $("live").disabled = !to;
+    $("live").classList.toggle("bad", Boolean(trouble));
+    setText($("live"), to ? "Back to now" : trouble || "● Live");
+    setText($("compare"), from ? "End comparison" : "Compare");
+    $("compare").disabled = !from && !hasJournal() && moments.length < 2;
+    $("compare").title = $("compare").disabled ? journal.problem || "There have to be two snapshots, or a journal" : "";
+    updateSlider($("line"), to, to ? `${clock(to.ms)}, ${ago(to)}` : "now");
+    $("before").hidden = !from;
+    if (from) {
+        updateSlider($("before"), from, `${clock(from.ms)}, ${ago(from)}`);
+        $("before").style.left = `${Math.max(EDGE, timeToX(from.ms)) - 12}px`;
+    }
 }
 
-export const drawTime = () => { drawLine(); drawClock(); };
+export const drawTime = () => {
+    drawLine();
+    drawClock();
+};
 
 /* ---- navigation ---- */
 
-/** Returns the start of the baseline for a comparison: an interval of about the same length that ends at `from`. @param {Moment} from @param {Moment} to */
+/** Returns the start of the baseline for a comparison: an interval of about the same length that ends at `from`. @param
+ *  {Moment} from @param {Moment} to */
 function baselineOf(from, to) {
-  const ms = from.ms - (to.ms - from.ms), earlier = moments.filter((one) => one.ms < from.ms);
-  return hasJournal() && ms >= journal.start_ms ? momentAt(ms) : earlier.toSorted((a, b) => Math.abs(a.ms - ms) - Math.abs(b.ms - ms))[0] ?? null;
+    const ms = from.ms - (to.ms - from.ms),
+        earlier = moments.filter((one) => one.ms < from.ms);
+    return hasJournal() && ms >= journal.start_ms
+        ? momentAt(ms)
+        : (earlier.toSorted((a, b) => Math.abs(a.ms - ms) - Math.abs(b.ms - ms))[0] ?? null);
 }
 
 /** Switches the page to the moments that the handles select. */
 function applyHandles() {
-  clearTimeout(debounce);
-  let { to, from } = handles;
-  if (from && to && from.ms > to.ms)
-    [from, to] = [to, from];
-  Object.assign(handles, { to, from });
-  until = to ? until || now() : 0;
-  if (to?.file !== grid.moment?.file || from?.file !== grid.base?.file) {
-    document.documentElement.toggleAttribute("data-past", to !== null);
-    setMoments(to, from, from && to ? baselineOf(from, to) : null);
-  }
-  drawTime();
+    clearTimeout(debounce);
+    let {to, from} = handles;
+    if (from && to && from.ms > to.ms) [from, to] = [to, from];
+    Object.assign(handles, {to, from});
+    until = to ? until || now() : 0;
+    if (to?.file !== grid.moment?.file || from?.file !== grid.base?.file) {
+        document.documentElement.toggleAttribute("data-past", to !== null);
+        setMoments(to, from, from && to ? baselineOf(from, to) : null);
+    }
+    drawTime();
 }
 
 /** Moves a handle, and updates the page at once or after the debounce delay.
- *  @param {Moment | null | undefined} moment @param {boolean} [at_once] @param {boolean} [before] move the comparison handle */
+ *  @param {Moment | null | undefined} moment @param {boolean} [at_once] @param {boolean} [before] move the comparison
+ *  handle */
 function moveHandle(moment, at_once = true, before = false) {
-  if (before)
-    handles.from = moment ?? handles.from;
-  else if (moment || !handles.from)
-    handles.to = moment ?? null;
-  until = handles.to ? until || now() : 0;
-  drawTime();
-  clearTimeout(debounce);
-  if (at_once)
-    applyHandles();
-  else
-    debounce = setTimeout(applyHandles, DEBOUNCE_MS);
+    if (before) handles.from = moment ?? handles.from;
+    else if (moment || !handles.from) handles.to = moment ?? null;
+    until = handles.to ? until || now() : 0;
+    drawTime();
+    clearTimeout(debounce);
+    if (at_once) applyHandles();
+    else debounce = setTimeout(applyHandles, DEBOUNCE_MS);
 }
 
 /** Returns to the live view, and ends any comparison. */
 export function goToNow() {
-  handles.from = null;
-  moveHandle(null);
+    handles.from = null;
+    moveHandle(null);
 }
 /** Shows a snapshot, and ends any comparison. @param {Moment} moment */
-export const goToMoment = (moment) => { handles.from = null; moveHandle(moment); };
+export const goToMoment = (moment) => {
+    handles.from = null;
+    moveHandle(moment);
+};
 
 /** Returns the moment for a time, which the journals may or may not cover. @param {number} ms @returns {Moment} */
-const momentAt = (ms) => ({ file: `@${(ms / 1000).toFixed(1)}`, round: 0, ms });
+const momentAt = (ms) => ({file: `@${(ms / 1000).toFixed(1)}`, round: 0, ms});
 
 /** Returns the moment nearest to `ms` that the journals cover. Its name is rounded to 0.1 s. @param {number} ms */
 const journalMoment = (ms) => momentAt(Math.max(journal.start_ms + 100, Math.min(now() - 1000, ms)));
 
-/** Returns the moment at position `x` of the timeline: a nearby snapshot, null (now) near the right end, the exact time if there are journals, or else
- *  `otherwise`.
+/** Returns the moment at position `x` of the timeline: a nearby snapshot, null (now) near the right end, the exact time
+ *  if there are journals, or else `otherwise`.
  *  @param {number} x @param {Moment | null} otherwise */
 function momentAtX(x, otherwise) {
-  const by = moments.toSorted((a, b) => Math.abs(timeToX(a.ms) - x) - Math.abs(timeToX(b.ms) - x))[0], reach = hasJournal() ? NEAR : REACH;
-  const to_now = handles.from ? Infinity : Math.abs(timeToX(now()) - x);
-  if (by && Math.abs(timeToX(by.ms) - x) < Math.min(to_now, reach))
-    return by;
-  if (to_now < (hasJournal() ? NEAR : REACH))
-    return null;
-  const share = Math.max(0, Math.min(1, (x - EDGE) / (lineCanvas().clientWidth - 2 * EDGE)));
-  return hasJournal() ? journalMoment(end() - (1 - share) * hours * 3600000) : otherwise;
+    const by = moments.toSorted((a, b) => Math.abs(timeToX(a.ms) - x) - Math.abs(timeToX(b.ms) - x))[0],
+        reach = hasJournal() ? NEAR : REACH;
+    const to_now = handles.from ? Infinity : Math.abs(timeToX(now()) - x);
+    if (by && Math.abs(timeToX(by.ms) - x) < Math.min(to_now, reach)) return by;
+    if (to_now < (hasJournal() ? NEAR : REACH)) return null;
+    const share = Math.max(0, Math.min(1, (x - EDGE) / (lineCanvas().clientWidth - 2 * EDGE)));
+    return hasJournal() ? journalMoment(end() - (1 - share) * hours * 3600000) : otherwise;
 }
 
 /** Parses "-5min", "16:44:10" or "2026-02-03T16:44:10+01:00". Returns ms since 1970, or NaN. @param {string} text */
 function parseTime(text) {
-  const ago = /^-(\d+) ?(s|min|h|d)$/.exec(text), clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
-  const units = { s: 1000, min: 60000, h: 3600000, d: DAY_MS }, then = new Date(now());
-  if (ago)
-    return now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])];
-  if (!clock_time)
-    return /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : NaN;
-  then.setHours(Number(clock_time[1]), Number(clock_time[2]), Number(clock_time[3] ?? 0), 0);
-  return then.getTime() > now() ? then.setDate(then.getDate() - 1) : then.getTime();
+    const ago = /^-(\d+) ?(s|min|h|d)$/.exec(text),
+        clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
+    const units = {s: 1000, min: 60000, h: 3600000, d: DAY_MS},
+        then = new Date(now());
+    if (ago) return now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])];
+    if (!clock_time) return /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : NaN;
+    then.setHours(Number(clock_time[1]), Number(clock_time[2]), Number(clock_time[3] ?? 0), 0);
+    return then.getTime() > now() ? then.setDate(then.getDate() - 1) : then.getTime();
 }
 
 /** Shows the grid as it was at a time, or "now". Returns false if the text is not a past time. @param {string} text */
 export function goTo(text) {
-  const ms = parseTime(text), is_past = ms > 0 && ms <= now();
-  if (text === "now")
-    goToNow();
-  else if (is_past)
-    moveHandle(momentAt(ms));
-  return text === "now" || is_past;
+    const ms = parseTime(text),
+        is_past = ms > 0 && ms <= now();
+    if (text === "now") goToNow();
+    else if (is_past) moveHandle(momentAt(ms));
+    return text === "now" || is_past;
 }
 
-/** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots. @param {KeyboardEvent} event @param {boolean} before */
+/** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots. @param {KeyboardEvent}
+ *  event @param {boolean} before */
 function onKey(event, before) {
-  const direction = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? handles.from : handles.to;
-  const ms = at?.ms ?? now();
-  if (event.key === "End" && !before)
-    goToNow();
-  else if (direction && hasJournal()) {
-    const next = ms + direction * (Math.abs(direction) > 1 || event.shiftKey ? 60000 : 1000);
-    moveHandle(next < now() - 500 ? journalMoment(next) : handles.from ? at : null, false, before);
-  } else if (direction) {
-    const earlier = moments.filter((one) => one.ms < ms), later = moments.filter((one) => one.ms > ms), steps = Math.abs(direction) > 1 ? 5 : 1;
-    // moving past the last snapshot selects the present
-    moveHandle(direction < 0 ? earlier.at(-steps) ?? moments[0] : later[steps - 1] ?? (handles.from ? at : null), false, before);
-  } else
-    return;
-  event.preventDefault();
+    const direction = {ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10}[event.key],
+        at = before ? handles.from : handles.to;
+    const ms = at?.ms ?? now();
+    if (event.key === "End" && !before) goToNow();
+    else if (direction && hasJournal()) {
+        const next = ms + direction * (Math.abs(direction) > 1 || event.shiftKey ? 60000 : 1000);
+        moveHandle(next < now() - 500 ? journalMoment(next) : handles.from ? at : null, false, before);
+    } else if (direction) {
+        const earlier = moments.filter((one) => one.ms < ms),
+            later = moments.filter((one) => one.ms > ms),
+            steps = Math.abs(direction) > 1 ? 5 : 1;
+        // moving past the last snapshot selects the present
+        moveHandle(
+            direction < 0 ? (earlier.at(-steps) ?? moments[0]) : (later[steps - 1] ?? (handles.from ? at : null)),
+            false,
+            before,
+        );
+    } else return;
+    event.preventDefault();
 }
 
 /** Toggles comparison. It starts from the previous snapshot or, without one, from a minute earlier. */
 function toggleComparison() {
-  if (handles.from) {
-    handles.from = null;
+    if (handles.from) {
+        handles.from = null;
+        applyHandles();
+        return;
+    }
+    const to = handles.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)),
+        from = to && moments.findLast((one) => one.ms < to.ms);
+    if (!to) return;
+    handles.to = to;
+    handles.from =
+        from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : (moments.find((one) => one.ms > to.ms) ?? null));
     applyHandles();
-    return;
-  }
-  const to = handles.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)), from = to && moments.findLast((one) => one.ms < to.ms);
-  if (!to)
-    return;
-  handles.to = to;
-  handles.from = from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : moments.find((one) => one.ms > to.ms) ?? null);
-  applyHandles();
-  timelineCallbacks.compared();
+    timelineCallbacks.compared();
 }
 
 /** Fetches the list of snapshots. The nodes send it newest first, by round. */
 export async function loadSnapshots() {
-  try {
-    const { items } = await fetchJson("snapshots", {}, true), valid = items.filter((/** @type {any} */ one) => one.sound);
-    const damaged = items.length - valid.length;
-    const problem = damaged ? `▲ ${plural(damaged, "damaged file")} not shown: see mcomp snapshot list.` : "";
-    Object.assign(snapshots, { is_known: true, problem: problem || (journal.problem && `Some may be missing: ${journal.problem}`), newest_first: valid.map(
-      (/** @type {any} */ one) => ({ file: one.file, round: one.round, bytes: one.bytes, ms: Number(one.header.cut_utc_ns_str) / 1e6 })) });
-  } catch (error) {
-    Object.assign(snapshots, { is_known: false, problem: `They cannot be listed: ${errorText(error)}`, newest_first: [] });
-  }
-  moments = snapshots.newest_first.toSorted((a, b) => a.ms - b.ms);
-  grid.newest_round = snapshots.newest_first[0]?.round ?? 0;
-  drawTime();
+    try {
+        const {items} = await fetchJson("snapshots", {}, true),
+            valid = items.filter((/** @type {any} */ one) => one.sound);
+        const damaged = items.length - valid.length;
+        const problem = damaged ? `▲ ${plural(damaged, "damaged file")} not shown: see mcomp snapshot list.` : "";
+        Object.assign(snapshots, {
+            is_known: true,
+            problem: problem || (journal.problem && `Some may be missing: ${journal.problem}`),
+            newest_first: valid.map((/** @type {any} */ one) => ({
+                file: one.file,
+                round: one.round,
+                bytes: one.bytes,
+                ms: Number(one.header.cut_utc_ns_str) / 1e6,
+            })),
+        });
+    } catch (error) {
+        Object.assign(snapshots, {
+            is_known: false,
+            problem: `They cannot be listed: ${errorText(error)}`,
+            newest_first: [],
+        });
+    }
+    moments = snapshots.newest_first.toSorted((a, b) => a.ms - b.ms);
+    grid.newest_round = snapshots.newest_first[0]?.round ?? 0;
+    drawTime();
 }
 
 function initPointer() {
-  const canvas = lineCanvas();
-  let is_down = false, moves_before = false;
-  const place = (/** @type {PointerEvent} */ event) => event.clientX - canvas.getBoundingClientRect().left;
-  const drag = (/** @type {PointerEvent} */ event) => {
-    moveHandle(momentAtX(place(event), moves_before ? handles.from : handles.to), false, moves_before);
-  };
-  canvas.addEventListener("pointerdown", (event) => {
-    const { from, to } = handles, x = place(event);
-    is_down = true;
-    moves_before = Boolean(from && to && Math.abs(timeToX(from.ms) - x) < Math.abs(timeToX(to.ms) - x));
-    canvas.setPointerCapture(event.pointerId);
-    drag(event);
-  });
-  canvas.addEventListener("pointermove", (event) => { if (is_down) drag(event); });
-  canvas.addEventListener("pointerup", () => { is_down = false; applyHandles(); });
-  canvas.addEventListener("pointercancel", () => { is_down = false; });
+    const canvas = lineCanvas();
+    let is_down = false,
+        moves_before = false;
+    const place = (/** @type {PointerEvent} */ event) => event.clientX - canvas.getBoundingClientRect().left;
+    const drag = (/** @type {PointerEvent} */ event) => {
+        moveHandle(momentAtX(place(event), moves_before ? handles.from : handles.to), false, moves_before);
+    };
+    canvas.addEventListener("pointerdown", (event) => {
+        const {from, to} = handles,
+            x = place(event);
+        is_down = true;
+        moves_before = Boolean(from && to && Math.abs(timeToX(from.ms) - x) < Math.abs(timeToX(to.ms) - x));
+        canvas.setPointerCapture(event.pointerId);
+        drag(event);
+    });
+    canvas.addEventListener("pointermove", (event) => {
+        if (is_down) drag(event);
+    });
+    canvas.addEventListener("pointerup", () => {
+        is_down = false;
+        applyHandles();
+    });
+    canvas.addEventListener("pointercancel", () => {
+        is_down = false;
+    });
 }
 
 /** Creates the buttons that select the timeline's length. @param {() => void} changed */
 function createRangeButtons(changed) {
-  /** @param {number} value @param {any} button */
-  const choose = (value, button) => {
-    hours = value;
-    for (const other of $("hours").children)
-      other.setAttribute("aria-checked", String(other === button));
-    changed();
-    drawTime();
-  };
-  $("hours").append(...HOURS.map((value) => el("button", { type: "button", role: "radio", ariaChecked: String(value === hours),
-    onclick: (/** @type {any} */ event) => { choose(value, event.currentTarget); } },
-  value < 1 ? `${Math.round(value * 60)} min` : value < 24 ? `${value} h` : `${value / 24} d`)));
+    /** @param {number} value @param {any} button */
+    const choose = (value, button) => {
+        hours = value;
+        for (const other of $("hours").children) other.setAttribute("aria-checked", String(other === button));
+        changed();
+        drawTime();
+    };
+    $("hours").append(
+        ...HOURS.map((value) =>
+            el(
+                "button",
+                {
+                    type: "button",
+                    role: "radio",
+                    ariaChecked: String(value === hours),
+                    onclick: (/** @type {any} */ event) => {
+                        choose(value, event.currentTarget);
+                    },
+                },
+                value < 1 ? `${Math.round(value * 60)} min` : value < 24 ? `${value} h` : `${value / 24} d`,
+            ),
+        ),
+    );
 }
 
 export function initTimeline() {
-  initPointer();
-  createRangeButtons(pollHistory(() => end() - hours * 3600000, drawTime));
-  lineCanvas().addEventListener("keydown", (event) => { onKey(event, false); });
-  $("before").addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => { onKey(event, true); });
-  $("live").onclick = goToNow;
-  $("compare").onclick = toggleComparison;
-  new ResizeObserver(drawTime).observe(lineCanvas());
-  listen(drawTime);
-  repeat("snapshots", async () => {
-    await loadSnapshots();
-    return snapshots.is_known ? 10000 : 4000;
-  });
+    initPointer();
+    createRangeButtons(pollHistory(() => end() - hours * 3600000, drawTime));
+    lineCanvas().addEventListener("keydown", (event) => {
+        onKey(event, false);
+    });
+    $("before").addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
+        onKey(event, true);
+    });
+    $("live").onclick = goToNow;
+    $("compare").onclick = toggleComparison;
+    new ResizeObserver(drawTime).observe(lineCanvas());
+    listen(drawTime);
+    repeat("snapshots", async () => {
+        await loadSnapshots();
+        return snapshots.is_known ? 10000 : 4000;
+    });
 }

@@ -7,11 +7,13 @@ bool consensus_is_built(void)
     return false;
 }
 
-enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options UNUSED, struct err *err)
+enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options UNUSED,
+                                 struct err *err)
 {
     *consensus = NULL;
-    return err_set(err, MCOMP_UNIMPLEMENTED, "this build of mcomp cannot keep two copies, because libraft 0.22.x was missing: run "
-                                             "scripts/install-deps and build it again");
+    return err_set(err, MCOMP_UNIMPLEMENTED,
+                   "this build of mcomp cannot keep two copies, because libraft 0.22.x was missing: run "
+                   "scripts/install-deps and build it again");
 }
 
 bool consensus_propose(struct consensus *consensus UNUSED, const void *bytes UNUSED, size_t count UNUSED)
@@ -19,7 +21,8 @@ bool consensus_propose(struct consensus *consensus UNUSED, const void *bytes UNU
     return false;
 }
 
-void consensus_accept(struct consensus *consensus UNUSED, struct channel *channel, const uint8_t *join UNUSED, size_t count UNUSED)
+void consensus_accept(struct consensus *consensus UNUSED, struct channel *channel, const uint8_t *join UNUSED,
+                      size_t count UNUSED)
 {
     channel_close(channel);
 }

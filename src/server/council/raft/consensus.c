@@ -15,10 +15,10 @@
 #include "server/council/raft/engine.h"
 #include "server/council/raft/transport.h"
 
-#define RETRY_NS UINT64_C(1000000000)      /* Delay before reopening the store after a disk error. */
+#define RETRY_NS UINT64_C(1000000000)               /* Delay before reopening the store after a disk error. */
 #define ERROR_LOG_INTERVAL_NS UINT64_C(60000000000) /* Minimum interval between log lines about disk errors. */
-#define TRANSFER_TIMEOUT_S 0.3                     /* Time allowed for transferring leadership at shutdown. */
-#define DISK_TIMEOUT_S 5                           /* Time to wait for a hung disk at shutdown. */
+#define TRANSFER_TIMEOUT_S 0.3                      /* Time allowed for transferring leadership at shutdown. */
+#define DISK_TIMEOUT_S 5                            /* Time to wait for a hung disk at shutdown. */
 
 /** A connection or proposal queued by another thread. */
 struct work_item {
@@ -36,10 +36,10 @@ struct consensus {
     struct ev_loop *loop; /* owned */
     ev_async wake;
     ev_timer tick, engine_tick, transfer_timer;
-    uint64_t retry_ns;    /* When to retry the disk, or 0 if it works. */
+    uint64_t retry_ns; /* When to retry the disk, or 0 if it works. */
     uint64_t error_logged_ns;
-    bool logged_error;      /* A disk error has been logged. */
-    uint32_t leader;      /* Last value passed to the `leader` callback. */
+    bool logged_error; /* A disk error has been logged. */
+    uint32_t leader;   /* Last value passed to the `leader` callback. */
     pthread_t thread;
     _Atomic bool stopping, is_leader;
     pthread_mutex_t lock; /* Guards the fields below. */
@@ -72,7 +72,8 @@ static bool voter_has_condition(const struct consensus *consensus, uint32_t node
 }
 
 /** Appends the node numbers of the voters in this condition to `text`. Returns their count. */
-static uint32_t list_voters(const struct consensus *consensus, enum voter_condition condition, char text[ERR_TEXT_BYTES])
+static uint32_t list_voters(const struct consensus *consensus, enum voter_condition condition,
+                            char text[ERR_TEXT_BYTES])
 {
     uint32_t count = 0;
     for (uint32_t node = 0; node < consensus->transport.voters; node++) {
@@ -103,11 +104,13 @@ static void explain_empty_log(const struct consensus *consensus, char text[ERR_T
     char nodes[ERR_TEXT_BYTES] = "", servers[ERR_TEXT_BYTES];
     uint32_t missing = list_voters(consensus, MISSING, nodes);
     if (missing > 0)
-        snprintf(text, ERR_TEXT_BYTES, "a new council starts when all its members are running; missing: %.150s", format_servers(missing, nodes, servers));
+        snprintf(text, ERR_TEXT_BYTES, "a new council starts when all its members are running; missing: %.150s",
+                 format_servers(missing, nodes, servers));
     else if (list_voters(consensus, WIPED, nodes) + 1 == consensus->transport.voters)
         snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
     else
-        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in", consensus->options.directory);
+        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in",
+                 consensus->options.directory);
 }
 
 static void explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
@@ -126,10 +129,13 @@ static void explain_no_leader(const struct consensus *consensus, char text[ERR_T
     if (absent + lost <= (consensus->transport.voters - 1) / 2)
         snprintf(text, ERR_TEXT_BYTES, "the council is about to elect its leader");
     else if (lost == 0)
-        snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s", format_servers(absent, missing, servers));
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s",
+                 format_servers(absent, missing, servers));
     else
-        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s", format_servers(lost, wiped, servers),
-                 lost == 1 ? "has lost its directory" : "have lost their directories", absent ? ", and these are missing: " : "", missing);
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s",
+                 format_servers(lost, wiped, servers),
+                 lost == 1 ? "has lost its directory" : "have lost their directories",
+                 absent ? ", and these are missing: " : "", missing);
 }
 
 /** Publishes the current leader, or the reason why there is none, to other threads. */
@@ -153,8 +159,8 @@ static void publish_leader(struct consensus *consensus)
 
 /* ---- bootstrapping and replacing voters ---- */
 
-/** Bootstraps a council on node 0 once all other voters have confirmed that their logs are empty. This ensures that no voter has, or will receive, a first
- *  entry from an earlier node 0 that lost its directory. */
+/** Bootstraps a council on node 0 once all other voters have confirmed that their logs are empty. This ensures that no
+ *  voter has, or will receive, a first entry from an earlier node 0 that lost its directory. */
 static void bootstrap(struct consensus *consensus)
 {
     if (consensus->options.self != 0 || !engine_is_new(&consensus->engine))
@@ -170,7 +176,8 @@ static void bootstrap(struct consensus *consensus)
     engine_bootstrap(&consensus->engine, ids, consensus->transport.voters);
 }
 
-/** Replaces a voter whose ID has changed, which means that it lost its directory and its votes. Each call makes one configuration change:
+/** Replaces a voter whose ID has changed, which means that it lost its directory and its votes. Each call makes one
+ *  configuration change:
  *  first the old ID is removed, then the new one added. */
 static void replace_voter(struct consensus *consensus)
 {
@@ -183,7 +190,8 @@ static void replace_voter(struct consensus *consensus)
         char keys[32];
         snprintf(keys, sizeof keys, "node=%" PRIu32, node);
         if (engine_replace_voter(engine, node, known ? 0 : peer->id))
-            log_line(LOG_INFO, "council", "voters", keys, known ? "a voter has lost its directory: its old votes no longer count" : "a voter joins");
+            log_line(LOG_INFO, "council", "voters", keys,
+                     known ? "a voter has lost its directory: its old votes no longer count" : "a voter joins");
         return;
     }
 }
@@ -234,7 +242,8 @@ static void restart_engine(struct consensus *consensus)
         return;
     consensus->retry_ns = 0;
     if (consensus->logged_error)
-        log_line(LOG_INFO, "council", "write", "", "the council's directory %s can be used again", consensus->options.directory);
+        log_line(LOG_INFO, "council", "write", "", "the council's directory %s can be used again",
+                 consensus->options.directory);
     consensus->logged_error = false;
     transport_reconnect(&consensus->transport);
 }
@@ -254,7 +263,8 @@ static void transfer_timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, 
     ev_break(loop, EVBREAK_ALL);
 }
 
-/** Transfers leadership before shutdown. Otherwise the other voters would need a second to notice and elect a leader. */
+/** Transfers leadership before shutdown. Otherwise the other voters would need a second to notice and elect a
+ *  leader. */
 static void transfer_leadership(struct consensus *consensus)
 {
     for (uint32_t node = 0; node < consensus->transport.voters; node++)
@@ -349,8 +359,8 @@ static bool queue_item(struct consensus *consensus, const struct channel *channe
 bool consensus_propose(struct consensus *consensus, const void *bytes, size_t count)
 {
     const struct channel none = channel_plain(-1);
-    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->is_leader, memory_order_relaxed) && queue_item(consensus, &none, bytes,
-                                                                                                                                 count);
+    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->is_leader, memory_order_relaxed) &&
+           queue_item(consensus, &none, bytes, count);
 }
 
 void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
@@ -396,9 +406,13 @@ static enum mcomp_status start_consensus(struct consensus *consensus, struct err
 {
     struct transport *transport = &consensus->transport;
     struct engine *engine = &consensus->engine;
-    *engine = (struct engine){.options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.directory_fd = -1, .fd = -1}};
-    *transport = (struct transport){.config = consensus->options.config, .self = consensus->options.self,
-                                    .get_identity = get_identity, .receive = receive, .arg = consensus};
+    *engine = (struct engine){
+        .options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.directory_fd = -1, .fd = -1}};
+    *transport = (struct transport){.config = consensus->options.config,
+                                    .self = consensus->options.self,
+                                    .get_identity = get_identity,
+                                    .receive = receive,
+                                    .arg = consensus};
     transport->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
     if (!consensus->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's thread");
@@ -451,6 +465,7 @@ void consensus_close(struct consensus *consensus)
         free_consensus(consensus);
         return;
     }
-    log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it", consensus->options.directory);
+    log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it",
+             consensus->options.directory);
     atomic_store(&consensus->engine.abandoned, true);
 }

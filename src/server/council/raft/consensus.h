@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A replicated log, stored on the voters' disks. It hides Raft from its users and runs on its own thread. libraft is optional: without it,
- *  consensus_open() fails. */
+/** A replicated log, stored on the voters' disks. It hides Raft from its users and runs on its own thread. libraft is
+ *  optional: without it, consensus_open() fails. */
 #ifndef SERVER_COUNCIL_RAFT_CONSENSUS_H
 #define SERVER_COUNCIL_RAFT_CONSENSUS_H
 
@@ -24,11 +24,13 @@ struct consensus_options {
     /* The callbacks run on the consensus thread. */
     /** Applies the next committed entry. */
     void (*entry)(void *arg, const void *bytes, size_t count);
-    /** Serializes the state machine for log compaction. Allocate *bytes with malloc(). Returns false if out of memory. */
+    /** Serializes the state machine for log compaction. Allocate *bytes with malloc(). Returns false if out of
+     *  memory. */
     bool (*save)(void *arg, void **bytes, size_t *count);
     /** Replaces the state machine with a snapshot. Returns false if the snapshot is malformed. */
     bool (*load)(void *arg, const void *bytes, size_t count);
-    /** Reports a new leader, or UINT32_MAX if none is known. Before `self` is reported, all entries of earlier leaders have been applied. */
+    /** Reports a new leader, or UINT32_MAX if none is known. Before `self` is reported, all entries of earlier leaders
+     *  have been applied. */
     void (*leader)(void *arg, uint32_t node);
     void *arg;
 };
@@ -39,16 +41,18 @@ uint32_t consensus_voters(const struct config *config);
 /** Returns true if this build includes libraft. */
 bool consensus_is_built(void);
 
-/** Starts or resumes the voter without blocking. A new council forms once all voters are running with empty directories. A voter that lost
- *  its directory rejoins an existing council under a new ID, so it cannot vote twice.
+/** Starts or resumes the voter without blocking. A new council forms once all voters are running with empty
+ *  directories. A voter that lost its directory rejoins an existing council under a new ID, so it cannot vote twice.
  *  Errors: UNIMPLEMENTED if built without libraft; errors from the directory, with its path. */
-MUST_CHECK enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options, struct err *err);
+MUST_CHECK enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options,
+                                            struct err *err);
 
-/** Proposes an entry. Returns false if this voter is not the leader or cannot queue it. There is no completion callback: the entry either
- *  arrives through `entry` or is lost. Thread-safe. */
+/** Proposes an entry. Returns false if this voter is not the leader or cannot queue it. There is no completion
+ *  callback: the entry either arrives through `entry` or is lost. Thread-safe. */
 bool consensus_propose(struct consensus *consensus, const void *bytes, size_t count);
 
-/** Takes ownership of a connection from another voter. `join` is the packed Join message from its first frame. Thread-safe. */
+/** Takes ownership of a connection from another voter. `join` is the packed Join message from its first frame.
+ *  Thread-safe. */
 void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count);
 
 /** Returns true if the council has a leader. Otherwise writes the reason to `text`. */

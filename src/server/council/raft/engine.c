@@ -12,13 +12,13 @@
 #include "base/log.h"
 
 #define HEARTBEAT_MS 100u
-#define ELECTION_MS 500u     /* Randomized up to twice this value. */
-#define INSTALL_MS 2000u     /* Timeout for installing a snapshot, which is small. */
+#define ELECTION_MS 500u      /* Randomized up to twice this value. */
+#define INSTALL_MS 2000u      /* Timeout for installing a snapshot, which is small. */
 #define SNAPSHOT_ENTRIES 512u /* Entries between log compactions. */
 #define TICK_MIN_MS 10u
 #define TICK_MAX_MS 1000u
 #define FIRST_TERM 1u
-#define NAME_BYTES 16u       /* A voter's address in libraft is its node number as text. */
+#define NAME_BYTES 16u /* A voter's address in libraft is its node number as text. */
 
 static void handle_event(struct engine *engine, struct raft_event *event);
 
@@ -42,7 +42,8 @@ static void fail_engine(struct engine *engine, const struct err *err)
 static void fail_with_raft_error(struct engine *engine, int error)
 {
     struct err err;
-    err_set(&err, error == RAFT_NOMEM ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_INTERNAL, "the council's library: %s", raft_strerror(error));
+    err_set(&err, error == RAFT_NOMEM ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_INTERNAL, "the council's library: %s",
+            raft_strerror(error));
     fail_engine(engine, &err);
 }
 
@@ -73,7 +74,8 @@ enum mcomp_status engine_open(struct engine *engine, struct err *err)
 
 /* ---- processing updates ---- */
 
-/** Persists an update, which must happen before its messages are sent. Stops the engine and returns false on failure. */
+/** Persists an update, which must happen before its messages are sent. Stops the engine and returns false on
+ *  failure. */
 static bool persist_update(struct engine *engine, const struct raft_update *update)
 {
     struct store *store = &engine->store;
@@ -84,7 +86,8 @@ static bool persist_update(struct engine *engine, const struct raft_update *upda
     if (update->flags & RAFT_UPDATE_ENTRIES) {
         const struct raft_entry *entry = update->entries.batch;
         for (unsigned i = 0; ok && i < update->entries.n; i++)
-            ok = store_put(store, update->entries.index + i, entry[i].term, entry[i].type, entry[i].buf.base, entry[i].buf.len);
+            ok = store_put(store, update->entries.index + i, entry[i].term, entry[i].type, entry[i].buf.base,
+                           entry[i].buf.len);
         raft_free(entry[0].batch);
     }
     if (update->flags & RAFT_UPDATE_SNAPSHOT) {
@@ -140,7 +143,8 @@ static void load_snapshot(struct engine *engine)
     engine->applied = snapshot->index;
     if (options->load(options->arg, snapshot->bytes.data, snapshot->bytes.count))
         return;
-    err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table is unreadable for this version of mcomp: use the same version on all nodes");
+    err_set(&err, MCOMP_FAILED_PRECONDITION,
+            "the council's table is unreadable for this version of mcomp: use the same version on all nodes");
     fail_engine(engine, &err);
 }
 
@@ -175,10 +179,12 @@ static int run_step(struct engine *engine, struct raft_event *event)
     if (update.flags & RAFT_UPDATE_MESSAGES)
         send_messages(engine, &update);
     if (update.flags & RAFT_UPDATE_ENTRIES) {
-        struct raft_event persisted = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries.index = update.entries.index + update.entries.n - 1};
+        struct raft_event persisted = {.type = RAFT_PERSISTED_ENTRIES,
+                                       .persisted_entries.index = update.entries.index + update.entries.n - 1};
         handle_event(engine, &persisted);
     } else if (update.flags & RAFT_UPDATE_SNAPSHOT) {
-        struct raft_event persisted = {.type = RAFT_PERSISTED_SNAPSHOT, .persisted_snapshot = {.metadata = update.snapshot.metadata, .last = true}};
+        struct raft_event persisted = {.type = RAFT_PERSISTED_SNAPSHOT,
+                                       .persisted_snapshot = {.metadata = update.snapshot.metadata, .last = true}};
         handle_event(engine, &persisted);
     }
     apply_committed(engine);
@@ -227,7 +233,8 @@ bool engine_is_leader(const struct engine *engine)
 
 bool engine_is_ready_leader(const struct engine *engine)
 {
-    return engine_is_leader(engine) && store_term_of(&engine->store, engine->applied) == raft_current_term(&engine->raft);
+    return engine_is_leader(engine) &&
+           store_term_of(&engine->store, engine->applied) == raft_current_term(&engine->raft);
 }
 
 uint32_t engine_leader(const struct engine *engine)
@@ -268,7 +275,8 @@ bool engine_transfer_leadership(struct engine *engine, uint32_t node)
 {
     uint64_t id = engine_voter_id(engine, node);
     raft_index match_index = 0;
-    if (!engine_is_ready_leader(engine) || id == 0 || raft_match_index(&engine->raft, id, &match_index) != 0 || match_index != store_last_index(&engine->store))
+    if (!engine_is_ready_leader(engine) || id == 0 || raft_match_index(&engine->raft, id, &match_index) != 0 ||
+        match_index != store_last_index(&engine->store))
         return false;
     struct raft_event event = {.type = RAFT_TRANSFER, .transfer.server_id = id};
     return run_step(engine, &event) == 0;
@@ -282,7 +290,8 @@ static int add_voter(struct raft_configuration *voters, uint32_t node, uint64_t 
 }
 
 /** Encodes the configuration `from` with the voter of `node` replaced by `id`, or removed if `id` is 0. */
-static int encode_configuration(const struct raft_configuration *from, uint32_t node, uint64_t id, struct raft_buffer *encoded)
+static int encode_configuration(const struct raft_configuration *from, uint32_t node, uint64_t id,
+                                struct raft_buffer *encoded)
 {
     struct raft_configuration to;
     int rc = 0;
@@ -301,7 +310,8 @@ static int encode_configuration(const struct raft_configuration *from, uint32_t 
 bool engine_replace_voter(struct engine *engine, uint32_t node, uint64_t id)
 {
     struct raft_buffer voters;
-    if (!engine_is_ready_leader(engine) || engine->raft.configuration_uncommitted_index != 0 || node == engine->options->self)
+    if (!engine_is_ready_leader(engine) || engine->raft.configuration_uncommitted_index != 0 ||
+        node == engine->options->self)
         return false;
     if (encode_configuration(&engine->raft.configuration, node, id, &voters) != 0)
         return false;
@@ -320,13 +330,15 @@ static void compact_log(struct engine *engine)
     struct store_snapshot snapshot = {.index = engine->applied, .term = store_term_of(&engine->store, engine->applied)};
     void *bytes = NULL;
     struct raft_buffer voters;
-    if (!engine->running || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES || !options->save(options->arg, &bytes, &snapshot.bytes.count))
+    if (!engine->running || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES ||
+        !options->save(options->arg, &bytes, &snapshot.bytes.count))
         return;
     snapshot.bytes.data = bytes;
     snapshot.voters_index = raft->configuration_committed_index;
     struct raft_event event = {.type = RAFT_SNAPSHOT, .snapshot.trailing = STORE_TRAILING};
     struct raft_snapshot_metadata *meta = &event.snapshot.metadata;
-    *meta = (struct raft_snapshot_metadata){.index = snapshot.index, .term = snapshot.term, .configuration_index = snapshot.voters_index};
+    *meta = (struct raft_snapshot_metadata){
+        .index = snapshot.index, .term = snapshot.term, .configuration_index = snapshot.voters_index};
     if (raft_configuration_encode(&raft->configuration_committed, &voters) == 0) {
         snapshot.voters = (struct store_bytes){voters.base, voters.len};
         int rc = raft_configuration_decode(&voters, &meta->configuration);
@@ -352,8 +364,8 @@ static void run_maintenance(struct engine *engine)
     compact_log(engine);
 }
 
-/** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a configuration change that
- *  comes later in it. */
+/** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a
+ *  configuration change that comes later in it. */
 static unsigned max_batch_entries(const struct raft_append_entries *append)
 {
     unsigned count = append->n_entries ? 1 : 0;
@@ -391,8 +403,9 @@ static void receive_entries(struct engine *engine, const struct raft_message *me
     }
 }
 
-/** Handles a vote request. libraft refuses to vote unless its own log lists it as a voter, but the candidate may have a newer log that
- *  does. Refusing could deadlock, since only a leader can send us that log. So pretend to be a voter for this request. */
+/** Handles a vote request. libraft refuses to vote unless its own log lists it as a voter, but the candidate may have a
+ *  newer log that does. Refusing could deadlock, since only a leader can send us that log. So pretend to be a voter for
+ *  this request. */
 static void receive_vote_request(struct engine *engine, struct raft_event *event)
 {
     struct raft_configuration *voters = &engine->raft.configuration, saved = *voters;
@@ -450,8 +463,9 @@ uint64_t engine_timeout_ms(const struct engine *engine)
 static int send_start_event(struct engine *engine)
 {
     const struct store *store = &engine->store;
-    struct raft_snapshot_metadata meta = {
-        .index = store->snapshot.index, .term = store->snapshot.term, .configuration_index = store->snapshot.voters_index};
+    struct raft_snapshot_metadata meta = {.index = store->snapshot.index,
+                                          .term = store->snapshot.term,
+                                          .configuration_index = store->snapshot.voters_index};
     const struct raft_buffer voters = {.base = store->snapshot.voters.data, .len = store->snapshot.voters.count};
     struct raft_event event = {.type = RAFT_START};
     event.start.term = store->term;
@@ -469,8 +483,10 @@ static int send_start_event(struct engine *engine)
             return RAFT_NOMEM;
         for (size_t i = 0; i < store->count; i++) {
             const struct store_entry *entry = &store->entry[i];
-            entries[i] = (struct raft_entry){
-                .term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.data, .len = entry->bytes.count}, .batch = batch};
+            entries[i] = (struct raft_entry){.term = entry->term,
+                                             .type = entry->type,
+                                             .buf = {.base = entry->bytes.data, .len = entry->bytes.count},
+                                             .batch = batch};
         }
         event.start.entries = entries;
         event.start.n_entries = (unsigned)store->count;
@@ -512,8 +528,8 @@ bool engine_is_new(const struct engine *engine)
     return engine->running && store_last_index(&engine->store) == 0;
 }
 
-/** Writes the initial configuration as the first log entry. It gets the lowest term, so that a voter with only this entry cannot win an election against one
- *  with a longer log. */
+/** Writes the initial configuration as the first log entry. It gets the lowest term, so that a voter with only this
+ *  entry cannot win an election against one with a longer log. */
 static bool write_first_entry(struct engine *engine, const uint64_t *ids, uint32_t voters)
 {
     struct store *store = &engine->store;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One Raft voter: drives libraft's state machine and persists its updates in the store. It does no networking and has no timers of its
- *  own.
+/** One Raft voter: drives libraft's state machine and persists its updates in the store. It does no networking and has
+ *  no timers of its own.
  *
- *  A disk error is treated like a crash: the voter stops, sends nothing, and restarts from the store once the disk is writable. */
+ *  A disk error is treated like a crash: the voter stops, sends nothing, and restarts from the store once the disk is
+ *  writable. */
 #ifndef SERVER_COUNCIL_RAFT_ENGINE_H
 #define SERVER_COUNCIL_RAFT_ENGINE_H
 
@@ -25,8 +26,8 @@ struct engine {
     bool running;
     uint64_t applied; /* Index of the last entry passed to the `entry` or `load` callback. */
     struct err err;   /* Why the engine stopped. */
-    /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread exits immediately,
-     *  since the data that it uses may have been freed. */
+    /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread
+     *  exits immediately, since the data that it uses may have been freed. */
     _Atomic bool abandoned;
 };
 
@@ -39,8 +40,8 @@ void engine_stop(struct engine *engine);
 
 /** Returns true if the voter's log is empty, so it has never been part of a council. */
 bool engine_is_new(const struct engine *engine);
-/** Bootstraps a council from the voter IDs in `ids`, indexed by node. Our own element is ignored. The first leader needs a majority of
- *  these voters. */
+/** Bootstraps a council from the voter IDs in `ids`, indexed by node. Our own element is ignored. The first leader
+ *  needs a majority of these voters. */
 void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters);
 
 /** Processes a message from another voter, and frees it. */
@@ -64,8 +65,8 @@ void engine_propose(struct engine *engine, const void *bytes, size_t count);
 /** Return the ID of a node's voter (0 if it has none), and the number of voters. */
 uint64_t engine_voter_id(const struct engine *engine, uint32_t node);
 uint32_t engine_voter_count(const struct engine *engine);
-/** Proposes replacing a node's voter with `id`, or removing it if `id` is 0. Returns false if we are not the leader or another change is in
- *  progress. */
+/** Proposes replacing a node's voter with `id`, or removing it if `id` is 0. Returns false if we are not the leader or
+ *  another change is in progress. */
 bool engine_replace_voter(struct engine *engine, uint32_t node, uint64_t id);
 
 #endif

@@ -14,7 +14,8 @@ typedef Mcomp__Council__V1__Message Message;
 
 /* ---- encoding ---- */
 
-static struct outgoing *encode_append(Message *message, const struct raft_append_entries *from, const struct store *store)
+static struct outgoing *encode_append(Message *message, const struct raft_append_entries *from,
+                                      const struct store *store)
 {
     Mcomp__Council__V1__Append append = MCOMP__COUNCIL__V1__APPEND__INIT;
     Mcomp__Council__V1__Entry *entries = calloc(from->n_entries + 1, sizeof *entries);
@@ -48,7 +49,8 @@ static struct outgoing *encode_append(Message *message, const struct raft_append
     return out;
 }
 
-static struct outgoing *encode_install(Message *message, const struct raft_install_snapshot *from, const struct store *store)
+static struct outgoing *encode_install(Message *message, const struct raft_install_snapshot *from,
+                                       const struct store *store)
 {
     const struct store_snapshot *snapshot = &store->snapshot;
     Mcomp__Council__V1__Install install = MCOMP__COUNCIL__V1__INSTALL__INIT;
@@ -116,12 +118,18 @@ struct outgoing *raft_message_encode(const struct raft_message *message, const s
     Message to = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     to.to = message->server_id;
     switch (message->type) {
-    case RAFT_APPEND_ENTRIES: return encode_append(&to, &message->append_entries, store);
-    case RAFT_APPEND_ENTRIES_RESULT: return encode_append_result(&to, &message->append_entries_result);
-    case RAFT_REQUEST_VOTE: return encode_vote_request(&to, &message->request_vote);
-    case RAFT_REQUEST_VOTE_RESULT: return encode_vote(&to, &message->request_vote_result);
-    case RAFT_INSTALL_SNAPSHOT: return encode_install(&to, &message->install_snapshot, store);
-    case RAFT_TIMEOUT_NOW: return encode_timeout_now(&to, &message->timeout_now);
+    case RAFT_APPEND_ENTRIES:
+        return encode_append(&to, &message->append_entries, store);
+    case RAFT_APPEND_ENTRIES_RESULT:
+        return encode_append_result(&to, &message->append_entries_result);
+    case RAFT_REQUEST_VOTE:
+        return encode_vote_request(&to, &message->request_vote);
+    case RAFT_REQUEST_VOTE_RESULT:
+        return encode_vote(&to, &message->request_vote_result);
+    case RAFT_INSTALL_SNAPSHOT:
+        return encode_install(&to, &message->install_snapshot, store);
+    case RAFT_TIMEOUT_NOW:
+        return encode_timeout_now(&to, &message->timeout_now);
     }
     return NULL;
 }
@@ -144,7 +152,8 @@ bool message_is_configuration(const void *bytes, size_t count)
     at += 9;
     count -= 9;
     for (uint64_t i = 0; i < voters; i++) {
-        const uint8_t *end = count > 9 ? memchr(at + 8, 0, count - 9) : NULL; /* each server is encoded as id, name and role */
+        /* each server is encoded as id, name and role */
+        const uint8_t *end = count > 9 ? memchr(at + 8, 0, count - 9) : NULL;
         if (!end || i == VOTERS_MAX)
             return false;
         count -= (size_t)(end + 2 - at);
@@ -163,7 +172,8 @@ static bool decode_entries(struct raft_append_entries *to, const Mcomp__Council_
         const Mcomp__Council__V1__Entry *entry = from->entries[i];
         ok = entry->term > 0 && entry->type >= RAFT_COMMAND && entry->type <= RAFT_CHANGE &&
              (entry->type != RAFT_CHANGE || message_is_configuration(entry->bytes.data, entry->bytes.len));
-        to->entries[i] = (struct raft_entry){.term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.data, .len = entry->bytes.len}};
+        to->entries[i] = (struct raft_entry){
+            .term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.data, .len = entry->bytes.len}};
     }
     to->n_entries = (unsigned)from->n_entries;
     return ok;
@@ -173,8 +183,10 @@ static bool decode_append(struct raft_message *to, const Message *from)
 {
     const Mcomp__Council__V1__Append *append = from->append;
     to->type = RAFT_APPEND_ENTRIES;
-    to->append_entries = (struct raft_append_entries){
-        .term = from->term, .prev_log_index = append->previous_index, .prev_log_term = append->previous_term, .leader_commit = append->adopted};
+    to->append_entries = (struct raft_append_entries){.term = from->term,
+                                                      .prev_log_index = append->previous_index,
+                                                      .prev_log_term = append->previous_term,
+                                                      .leader_commit = append->adopted};
     return (append->previous_index == 0) == (append->previous_term == 0) && decode_entries(&to->append_entries, append);
 }
 
@@ -184,8 +196,10 @@ static bool decode_install(struct raft_message *to, const Message *from)
     const struct raft_buffer voters = {.base = install->voters.data, .len = install->voters.len};
     struct raft_install_snapshot *snapshot = &to->install_snapshot;
     to->type = RAFT_INSTALL_SNAPSHOT;
-    *snapshot = (struct raft_install_snapshot){
-        .term = from->term, .last_index = install->index, .last_term = install->term, .conf_index = install->voters_index};
+    *snapshot = (struct raft_install_snapshot){.term = from->term,
+                                               .last_index = install->index,
+                                               .last_term = install->term,
+                                               .conf_index = install->voters_index};
     if (install->index == 0 || install->term == 0 || !message_is_configuration(voters.base, voters.len))
         return false;
     snapshot->data = (struct raft_buffer){.base = raft_malloc(install->bytes.len + 1), .len = install->bytes.len};
@@ -212,22 +226,30 @@ static bool decode_message(struct raft_message *to, const Message *from)
         return true;
     case MCOMP__COUNCIL__V1__MESSAGE__KIND_VOTE:
         to->type = RAFT_REQUEST_VOTE_RESULT;
-        to->request_vote_result = (struct raft_request_vote_result){
-            .version = VOTE_VERSION, .term = from->term, .vote_granted = from->vote->granted, .pre_vote = from->vote->first_ask};
+        to->request_vote_result = (struct raft_request_vote_result){.version = VOTE_VERSION,
+                                                                    .term = from->term,
+                                                                    .vote_granted = from->vote->granted,
+                                                                    .pre_vote = from->vote->first_ask};
         return true;
     case MCOMP__COUNCIL__V1__MESSAGE__KIND_APPENDED:
         to->type = RAFT_APPEND_ENTRIES_RESULT;
-        to->append_entries_result = (struct raft_append_entries_result){
-            .version = VOTE_VERSION, .term = from->term, .rejected = from->appended->refused, .last_log_index = from->appended->last_index};
+        to->append_entries_result = (struct raft_append_entries_result){.version = VOTE_VERSION,
+                                                                        .term = from->term,
+                                                                        .rejected = from->appended->refused,
+                                                                        .last_log_index = from->appended->last_index};
         return true;
     case MCOMP__COUNCIL__V1__MESSAGE__KIND_TAKE_OVER:
         to->type = RAFT_TIMEOUT_NOW;
-        to->timeout_now = (struct raft_timeout_now){
-            .term = from->term, .last_log_index = from->take_over->last_index, .last_log_term = from->take_over->last_term};
+        to->timeout_now = (struct raft_timeout_now){.term = from->term,
+                                                    .last_log_index = from->take_over->last_index,
+                                                    .last_log_term = from->take_over->last_term};
         return true;
-    case MCOMP__COUNCIL__V1__MESSAGE__KIND_APPEND: return decode_append(to, from);
-    case MCOMP__COUNCIL__V1__MESSAGE__KIND_INSTALL: return decode_install(to, from);
-    default: return false;
+    case MCOMP__COUNCIL__V1__MESSAGE__KIND_APPEND:
+        return decode_append(to, from);
+    case MCOMP__COUNCIL__V1__MESSAGE__KIND_INSTALL:
+        return decode_install(to, from);
+    default:
+        return false;
     }
 }
 

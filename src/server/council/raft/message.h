@@ -10,17 +10,20 @@
 
 #define COUNCIL_MESSAGE_BYTES (16u << 20)
 
-/** Encodes a message as a frame, including its entries or snapshot. Returns NULL if out of memory or if there is nothing to send. */
+/** Encodes a message as a frame, including its entries or snapshot. Returns NULL if out of memory or if there is
+ *  nothing to send. */
 struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store);
 
 /** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in). */
 struct outgoing *raft_message_encode_heartbeat(uint64_t to);
 
 struct message_in {
-    bool is_empty;               /* A heartbeat, or addressed to another voter. There is nothing to process. */
-    bool is_blank;               /* The sender's log is empty, and it accepts messages only from us, not from an earlier voter of our node. */
-    struct raft_message message; /* Sender and entry `batch` fields are unset. libraft takes ownership of snapshot data. */
-    void *unpacked;              /* owned; the entries point into it */
+    bool is_empty; /* A heartbeat, or addressed to another voter. There is nothing to process. */
+    /* The sender's log is empty, and it accepts messages only from us, not from an earlier voter of our node. */
+    bool is_blank;
+    /* Sender and entry `batch` fields are unset. libraft takes ownership of snapshot data. */
+    struct raft_message message;
+    void *unpacked; /* owned; the entries point into it */
 };
 
 /** Decodes a frame body for the voter with ID `self`. Returns false if it is malformed. */

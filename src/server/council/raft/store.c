@@ -111,7 +111,8 @@ bool store_put_snapshot(struct store *store, const struct store_snapshot *snapsh
     store->first = store->count ? store->first + old : copied.index + 1;
     if (store->count)
         memmove(store->entry, store->entry + old, store->count * sizeof *store->entry);
-    return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){copied.index, copied.term, copied.voters_index}, copied.voters, copied.bytes);
+    return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){copied.index, copied.term, copied.voters_index},
+                          copied.voters, copied.bytes);
 }
 
 /* ---- disk ---- */
@@ -124,12 +125,16 @@ static enum mcomp_status rewrite_file(struct store *store, struct err *err)
     bool ok = store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, no_bytes) &&
               store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote}, no_bytes, no_bytes);
     if (ok && snapshot->index)
-        ok = store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){snapshot->index, snapshot->term, snapshot->voters_index}, snapshot->voters, snapshot->bytes);
+        ok = store_file_put(store, STORE_SNAPSHOT,
+                            (uint64_t[3]){snapshot->index, snapshot->term, snapshot->voters_index}, snapshot->voters,
+                            snapshot->bytes);
     for (size_t i = 0; ok && i < store->count; i++) {
         const struct store_entry *entry = &store->entry[i];
-        ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes, no_bytes);
+        ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes,
+                            no_bytes);
     }
-    return ok ? store_file_replace(store, err) : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->directory);
+    return ok ? store_file_replace(store, err)
+              : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->directory);
 }
 
 enum mcomp_status store_sync(struct store *store, struct err *err)
@@ -148,11 +153,13 @@ static enum mcomp_status open_directory(struct store *store, struct err *err)
         return err_path(err, errno, store->directory, "cannot open the directory %s", store->directory);
     if (flock(store->directory_fd, LOCK_EX | LOCK_NB) == 0)
         return MCOMP_OK;
-    return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in use by another server: stop that one first", store->directory)
+    return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION,
+                                          "%s is in use by another server: stop that one first", store->directory)
                                 : err_sys(err, errno, "cannot lock the directory %s", store->directory);
 }
 
-enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node, struct err *err)
+enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node,
+                             struct err *err)
 {
     *store = (struct store){.node = node, .directory_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
     snprintf(store->directory, sizeof store->directory, "%s", directory);

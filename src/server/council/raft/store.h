@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Persistent state of a voter: its term and vote, and its log, with older entries compacted into a snapshot. All of it is also held in
- *  memory.
+/** Persistent state of a voter: its term and vote, and its log, with older entries compacted into a snapshot. All of it
+ *  is also held in memory.
  *
- *  The file DIRECTORY/log is a sequence of frames, each with a length, a CRC-32C and items. Each frame is synced before the next is
- *  written, so only the last can be torn. When the file grows too long, it is replaced by a new one with a single frame. */
+ *  The file DIRECTORY/log is a sequence of frames, each with a length, a CRC-32C and items. Each frame is synced before
+ *  the next is written, so only the last can be torn. When the file grows too long, it is replaced by a new one with a
+ *  single frame. */
 #ifndef SERVER_COUNCIL_RAFT_STORE_H
 #define SERVER_COUNCIL_RAFT_STORE_H
 
@@ -39,36 +40,42 @@ struct store {
     char directory[CONFIG_PATH_BYTES];
     char grid[GRID_NAME_BYTES_MAX + 1];
     uint32_t node;
-    int directory_fd, fd;      /* owned; the directory is locked */
-    int watermark_fd;          /* owned; -1 until the first write (store_watermark.h) */
-    uint64_t first_frame;      /* length and checksum of the log's first frame */
-    uint64_t id;               /* Random nonzero voter ID, tied to this directory. */
+    int directory_fd, fd; /* owned; the directory is locked */
+    int watermark_fd;     /* owned; -1 until the first write (store_watermark.h) */
+    uint64_t first_frame; /* length and checksum of the log's first frame */
+    uint64_t id;          /* Random nonzero voter ID, tied to this directory. */
     uint64_t term, vote;
     struct store_snapshot snapshot;
     uint64_t first;            /* index of entry[0] */
     struct store_entry *entry; /* owned */
     size_t count, capacity;
-    struct store_bytes out;    /* owned: the frame that store_sync() writes */
+    struct store_bytes out; /* owned: the frame that store_sync() writes */
     size_t out_capacity;
     size_t file_bytes, rewritten_bytes; /* Size of the file now, and when it was last rewritten. */
 };
 
-/** Opens and reads the store, creating the directory if needed. Rewrites the file, so that anything left in doubt by a crash or failed
- *  write becomes durable.
- *  Errors: I/O errors, with the path and a remedy; FAILED_PRECONDITION if the directory is in use or belongs to another node. */
-MUST_CHECK enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node, struct err *err);
+/** Opens and reads the store, creating the directory if needed. Rewrites the file, so that anything left in doubt by a
+ *  crash or failed write becomes durable.
+ *  Errors: I/O errors, with the path and a remedy; FAILED_PRECONDITION if the directory is in use or belongs to another
+ *  node. */
+MUST_CHECK enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node,
+                                        struct err *err);
 /** Closes the store. Safe if it is already closed. */
 void store_close(struct store *store);
 
-/* The next three changes become durable with store_sync(). They return false if out of memory; the store must then be closed. */
+/* The next three changes become durable with store_sync(). They return false if out of memory; the store must then be
+ * closed. */
 MUST_CHECK bool store_set_vote(struct store *store, uint64_t term, uint64_t vote);
-/** Writes the entry at `index`, discarding any entries from there on. `index` may be at most one past the last entry. */
-MUST_CHECK bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type, const void *bytes, size_t count);
-/** Installs a snapshot and discards the entries that it covers, except the last STORE_TRAILING. Discards the whole log unless it contains
- *  the snapshot's last entry. */
+/** Writes the entry at `index`, discarding any entries from there on. `index` may be at most one past the last
+ *  entry. */
+MUST_CHECK bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type, const void *bytes,
+                          size_t count);
+/** Installs a snapshot and discards the entries that it covers, except the last STORE_TRAILING. Discards the whole log
+ *  unless it contains the snapshot's last entry. */
 MUST_CHECK bool store_put_snapshot(struct store *store, const struct store_snapshot *snapshot);
 
-/** Makes all changes durable. Errors: those of write(2) and fdatasync(2). The file's contents are then uncertain, and the store must be closed. */
+/** Makes all changes durable. Errors: those of write(2) and fdatasync(2). The file's contents are then uncertain, and
+ *  the store must be closed. */
 MUST_CHECK enum mcomp_status store_sync(struct store *store, struct err *err);
 
 /** Returns the entry at `index`, or NULL if it is not in the log. */

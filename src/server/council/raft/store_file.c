@@ -19,13 +19,14 @@
 #define FILE_NAME "log"
 #define FILE_NAME_NEW "log.new"
 #define FORMAT 1u
-#define FRAME_HEADER 8u                  /* Length and checksum of the frame. */
+#define FRAME_HEADER 8u                    /* Length and checksum of the frame. */
 #define ITEM_HEADER (1u + 3 * 8u + 2 * 4u) /* item kind, three numbers and two lengths */
-#define FILE_BYTES_MAX (1u << 30)        /* A larger file cannot be a valid log. */
+#define FILE_BYTES_MAX (1u << 30)          /* A larger file cannot be a valid log. */
 
 /* ---- writing ---- */
 
-bool store_file_put(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second)
+bool store_file_put(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first,
+                    struct store_bytes second)
 {
     struct store_bytes *out = &store->out;
     size_t at = out->count ? out->count : FRAME_HEADER, need = at + ITEM_HEADER + first.count + second.count;
@@ -56,7 +57,8 @@ static int write_frame(struct store *store, int fd)
 {
     struct store_bytes out = store->out;
     store->out.count = 0;
-    const uint32_t header[2] = {(uint32_t)(out.count - FRAME_HEADER), crc32c(0, out.data + FRAME_HEADER, out.count - FRAME_HEADER)};
+    const uint32_t header[2] = {(uint32_t)(out.count - FRAME_HEADER),
+                                crc32c(0, out.data + FRAME_HEADER, out.count - FRAME_HEADER)};
     memcpy(out.data, header, sizeof header);
     for (size_t done = 0; done < out.count;) {
         ssize_t n = write(fd, out.data + done, out.count - done);
@@ -113,27 +115,34 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
 
 static enum mcomp_status report_bad_file(const struct store *store, struct err *err, const char *reason)
 {
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " %s. If the other voters work, delete this directory, and this voter rejoins them",
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%s/" FILE_NAME " %s. If the other voters work, delete this directory, and this voter rejoins them",
                    store->directory, reason);
 }
 
-static enum mcomp_status check_header_item(struct store *store, const uint64_t numbers[3], struct store_bytes grid, struct err *err)
+static enum mcomp_status check_header_item(struct store *store, const uint64_t numbers[3], struct store_bytes grid,
+                                           struct err *err)
 {
     if (numbers[0] != FORMAT)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " is of another version of mcomp: use that one", store->directory);
-    if (numbers[2] != store->node || grid.count != strlen(store->grid) || memcmp(grid.data, store->grid, grid.count) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " is of another version of mcomp: use that one",
+                       store->directory);
+    if (numbers[2] != store->node || grid.count != strlen(store->grid) ||
+        memcmp(grid.data, store->grid, grid.count) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "%s belongs to node %" PRIu64 " of the grid \"%.*s\", and not to node %" PRIu32 " of \"%s\": each needs its own `state` directory",
-                       store->directory, numbers[2], (int)grid.count, (const char *)grid.data, store->node, store->grid);
+                       "%s belongs to node %" PRIu64 " of the grid \"%.*s\", and not to node %" PRIu32
+                       " of \"%s\": each needs its own `state` directory",
+                       store->directory, numbers[2], (int)grid.count, (const char *)grid.data, store->node,
+                       store->grid);
     store->id = numbers[1];
     return MCOMP_OK;
 }
 
 /** Validates an item and applies it to the store. Its checksum has already been verified. */
-static enum mcomp_status load_item(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second,
-                                   struct err *err)
+static enum mcomp_status load_item(struct store *store, enum store_item item, const uint64_t numbers[3],
+                                   struct store_bytes first, struct store_bytes second, struct err *err)
 {
-    const struct store_snapshot snapshot = {.index = numbers[0], .term = numbers[1], .voters_index = numbers[2], .voters = first, .bytes = second};
+    const struct store_snapshot snapshot = {
+        .index = numbers[0], .term = numbers[1], .voters_index = numbers[2], .voters = first, .bytes = second};
     bool ok = false;
     if (item == STORE_BEGIN)
         return check_header_item(store, numbers, first, err);
@@ -156,7 +165,8 @@ static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t lef
         if (left < ITEM_HEADER)
             return report_bad_file(store, err, "is malformed");
         memcpy(numbers, at + 1, sizeof numbers);
-        struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)}, second = {first.data + first.count, le32_get(at + 29)};
+        struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)},
+                           second = {first.data + first.count, le32_get(at + 29)};
         size_t bytes = ITEM_HEADER + first.count + second.count;
         if (bytes > left)
             return report_bad_file(store, err, "is malformed");
@@ -173,16 +183,20 @@ static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t lef
 static uint32_t valid_frame_bytes(const uint8_t *at, size_t left)
 {
     uint32_t bytes = left < FRAME_HEADER ? 0 : le32_get(at);
-    return bytes != 0 && bytes <= left - FRAME_HEADER && crc32c(0, at + FRAME_HEADER, bytes) == le32_get(at + 4) ? bytes : 0;
+    return bytes != 0 && bytes <= left - FRAME_HEADER && crc32c(0, at + FRAME_HEADER, bytes) == le32_get(at + 4) ? bytes
+                                                                                                                 : 0;
 }
 
-/** Returns true if the invalid bytes at the end of the file can be one frame that was being written during a power cut. */
+/** Returns true if the invalid bytes at the end of the file can be one frame that was being written during a power
+ *  cut. */
 static bool is_torn(const uint8_t *at, size_t left)
 {
     bool is_zero = true;
     for (size_t i = 0; i < left; i++) {
-        bool may_be_frame = left - i > FRAME_HEADER && at[i + FRAME_HEADER] >= STORE_VOTE && at[i + FRAME_HEADER] <= STORE_SNAPSHOT;
-        if (may_be_frame && valid_frame_bytes(at + i, left - i)) /* a frame is written only after the one before it is durable */
+        bool may_be_frame =
+            left - i > FRAME_HEADER && at[i + FRAME_HEADER] >= STORE_VOTE && at[i + FRAME_HEADER] <= STORE_SNAPSHOT;
+        /* a frame is written only after the one before it is durable */
+        if (may_be_frame && valid_frame_bytes(at + i, left - i))
             return false;
         is_zero = is_zero && at[i] == 0;
     }
@@ -202,7 +216,9 @@ static enum mcomp_status load_file(struct store *store, uint8_t *file, size_t si
     if (!store->id)
         return report_bad_file(store, err, "is empty");
     memcpy(&store->first_frame, file, FRAME_HEADER);
-    return store_watermark_shows_loss(store, valid) ? report_bad_file(store, err, "is damaged, truncated or an old copy") : MCOMP_OK;
+    return store_watermark_shows_loss(store, valid)
+               ? report_bad_file(store, err, "is damaged, truncated or an old copy")
+               : MCOMP_OK;
 }
 
 enum mcomp_status store_file_read(struct store *store, struct err *err)

@@ -11,11 +11,13 @@
 
 /** The whole file, little-endian. It is overwritten in place. */
 struct watermark {
-    uint64_t id;          /* ID of the store. */
-    uint64_t first_frame; /* identifies the log file that `bytes` refers to; versions up to 0.3.0 replace the log without updating the watermark */
+    uint64_t id; /* ID of the store. */
+    /* identifies the log file that `bytes` refers to; versions up to 0.3.0 replace the log without updating the
+     * watermark */
+    uint64_t first_frame;
     uint64_t bytes;
     uint64_t term;
-    uint64_t checksum;    /* CRC-32C of the other fields */
+    uint64_t checksum; /* CRC-32C of the other fields */
 };
 
 static uint64_t checksum(const struct watermark *mark)
@@ -25,14 +27,18 @@ static uint64_t checksum(const struct watermark *mark)
 
 int store_watermark_write(struct store *store, size_t bytes)
 {
-    struct watermark mark = {.id = store->id, .first_frame = store->first_frame, .bytes = bytes, .term = bytes ? store->term : 0};
+    struct watermark mark = {
+        .id = store->id, .first_frame = store->first_frame, .bytes = bytes, .term = bytes ? store->term : 0};
     mark.checksum = checksum(&mark);
     if (store->watermark_fd < 0)
         store->watermark_fd = openat(store->directory_fd, FILE_NAME, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (store->watermark_fd < 0)
         return errno;
     errno = ENOSPC; /* reported for a short write */
-    return pwrite(store->watermark_fd, &mark, sizeof mark, 0) == (ssize_t)sizeof mark && fdatasync(store->watermark_fd) == 0 ? 0 : errno;
+    return pwrite(store->watermark_fd, &mark, sizeof mark, 0) == (ssize_t)sizeof mark &&
+                   fdatasync(store->watermark_fd) == 0
+               ? 0
+               : errno;
 }
 
 bool store_watermark_shows_loss(const struct store *store, size_t bytes)
@@ -43,5 +49,6 @@ bool store_watermark_shows_loss(const struct store *store, size_t bytes)
         return false;
     bool is_valid = read(fd, &mark, sizeof mark) == (ssize_t)sizeof mark && mark.checksum == checksum(&mark);
     close(fd);
-    return is_valid && mark.id == store->id && (store->term < mark.term || (mark.first_frame == store->first_frame && bytes < mark.bytes));
+    return is_valid && mark.id == store->id &&
+           (store->term < mark.term || (mark.first_frame == store->first_frame && bytes < mark.bytes));
 }

@@ -12,9 +12,9 @@
 #include "net/wire/wire.h"
 #include "server/council/raft/message.h"
 
-#define UNSENT_MAX (4u << 20)             /* Frames are dropped while this many bytes are queued for a voter. */
-#define PEER_TIMEOUT_NS UINT64_C(2000000000)   /* A live voter sends a heartbeat every TRANSPORT_TICK_MS. */
-#define STATE_NEW 0u                      /* Values of the one-byte Join.state. */
+#define UNSENT_MAX (4u << 20)                /* Frames are dropped while this many bytes are queued for a voter. */
+#define PEER_TIMEOUT_NS UINT64_C(2000000000) /* A live voter sends a heartbeat every TRANSPORT_TICK_MS. */
+#define STATE_NEW 0u                         /* Values of the one-byte Join.state. */
 #define STATE_MEMBER 1u
 
 struct inbound {
@@ -24,7 +24,7 @@ struct inbound {
     uint32_t node;
     uint64_t id;
     uint64_t received_ns;
-    bool refused;      /* Rejected; stays open only to deliver the error. */
+    bool refused; /* Rejected; stays open only to deliver the error. */
 };
 
 /* ---- inbound connections ---- */
@@ -56,7 +56,8 @@ static void inbound_frame(void *arg, const uint8_t *body, size_t bytes)
     inbound->received_ns = clock_mono_ns();
     if (inbound->refused || transport->receive(transport->arg, inbound->node, inbound->id, body, bytes))
         return;
-    log_line(LOG_WARN, "council", "receive", "", "a message of the voter of node %" PRIu32 " is malformed: use the same version of mcomp on all machines",
+    log_line(LOG_WARN, "council", "receive", "",
+             "a message of the voter of node %" PRIu32 " is malformed: use the same version of mcomp on all machines",
              inbound->node);
     detach_inbound(inbound);
     stream_finish(&inbound->stream);
@@ -70,23 +71,31 @@ static void inbound_ended(void *arg, const struct err *err UNUSED)
 static const struct stream_calls inbound_calls = {.frame = inbound_frame, .ended = inbound_ended};
 
 /** Checks that a Join comes from an authenticated voter of our grid. */
-static enum mcomp_status check_join(const struct transport *transport, const struct channel *channel, const Mcomp__Copies__V1__Join *join, struct err *err)
+static enum mcomp_status check_join(const struct transport *transport, const struct channel *channel,
+                                    const Mcomp__Copies__V1__Join *join, struct err *err)
 {
     const Mcomp__Copies__V1__Sender *sender = join->sender;
     const struct identity *identity = channel_peer(channel);
     if (!sender || join->id == 0 || join->state.len == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the sender is not a voter of the council");
     if (strcmp(sender->grid, transport->config->grid) != 0 || sender->nodes != transport->config->nodes)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid here is \"%s\" with %" PRIu32 " nodes: use the same mcomp.cfg on all machines",
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the grid here is \"%s\" with %" PRIu32 " nodes: use the same mcomp.cfg on all machines",
                        transport->config->grid, transport->config->nodes);
     if (sender->second || sender->node >= transport->voters || sender->node == transport->self)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the voters are the home processes of the nodes 0 to %" PRIu32 ", and this is the one of node %" PRIu32,
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the voters are the home processes of the nodes 0 to %" PRIu32
+                       ", and this is the one of node %" PRIu32,
                        transport->voters - 1, transport->self);
     const struct transport_peer *peer = &transport->peer[sender->node];
-    if (peer->inbound && peer->id != join->id) /* reject the newcomer; if the old connection is dead, it times out shortly */
-        return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
+    /* reject the newcomer; if the old connection is dead, it times out shortly */
+    if (peer->inbound && peer->id != join->id)
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
     if (tls_context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
-        return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "only the server of node %" PRIu32 " may speak for it, with a certificate of that node",
+                       sender->node);
     return MCOMP_OK;
 }
 
@@ -117,9 +126,11 @@ void transport_accept(struct transport *transport, struct channel *channel, cons
     struct err err;
     Mcomp__Copies__V1__Join *join = mcomp__copies__v1__join__unpack(NULL, count, join_bytes);
     struct inbound *inbound = calloc(1, sizeof *inbound);
-    enum mcomp_status code = join ? check_join(transport, channel, join, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "the message is malformed");
+    enum mcomp_status code = join ? check_join(transport, channel, join, &err)
+                                  : err_set(&err, MCOMP_INVALID_ARGUMENT, "the message is malformed");
     struct outgoing *response = build_join_response(code, &err);
-    if (!inbound || !response || !stream_open(&inbound->stream, &inbound_calls, inbound, transport->loop, channel, COUNCIL_MESSAGE_BYTES)) {
+    if (!inbound || !response ||
+        !stream_open(&inbound->stream, &inbound_calls, inbound, transport->loop, channel, COUNCIL_MESSAGE_BYTES)) {
         channel_close(channel);
         free(inbound);
         free(response);
@@ -174,7 +185,8 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     if (code == MCOMP_OK && dialler_is_greeting(&transport->dialler, node)) {
         dialler_accept(&transport->dialler, node);
     } else {
-        err_set(&err, code == MCOMP_OK ? MCOMP_INTERNAL : code, "%s", response && code != MCOMP_OK ? response->message : "unexpected answer");
+        err_set(&err, code == MCOMP_OK ? MCOMP_INTERNAL : code, "%s",
+                response && code != MCOMP_OK ? response->message : "unexpected answer");
         dialler_refuse(&transport->dialler, node, &err);
     }
     if (response)
@@ -188,12 +200,14 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     char keys[32];
     snprintf(keys, sizeof keys, "node=%" PRIu32, node);
     if (dialler_should_log(&transport->dialler, node, err))
-        log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s", transport->config->node[node].address.text, err->text);
+        log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s",
+                 transport->config->node[node].address.text, err->text);
 }
 
 void transport_send(struct transport *transport, uint32_t node, struct outgoing *out)
 {
-    const struct dialler_conn *dial = node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
+    const struct dialler_conn *dial =
+        node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
     if (!out || !dial || dial->state != DIAL_OPEN || dial->stream.unsent > UNSENT_MAX)
         free(out);
     else
@@ -213,10 +227,12 @@ static void connect_voter(struct transport *transport, uint32_t node, uint64_t n
         dialler_send(&transport->dialler, node, out);
 }
 
-/** Drops both connections to voters whose heartbeats have stopped. A dead or partitioned host does not close them itself. */
+/** Drops both connections to voters whose heartbeats have stopped. A dead or partitioned host does not close them
+ *  itself. */
 static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
 {
-    bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2; /* if this thread was stalled, missing heartbeats prove nothing */
+    /* if this thread was stalled, missing heartbeats prove nothing */
+    bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2;
     struct err err;
     err_set(&err, MCOMP_UNAVAILABLE, "it is not responding");
     for (struct inbound *inbound = transport->inbounds, *next; inbound; inbound = next) {
@@ -242,7 +258,9 @@ void transport_tick(struct transport *transport)
         if (node == transport->self)
             continue;
         connect_voter(transport, node, now_ns);
-        transport_send(transport, node, raft_message_encode_heartbeat(is_new && transport->peer[node].inbound ? transport->peer[node].id : 0));
+        transport_send(
+            transport, node,
+            raft_message_encode_heartbeat(is_new && transport->peer[node].inbound ? transport->peer[node].id : 0));
     }
 }
 
@@ -262,9 +280,11 @@ void transport_reconnect(struct transport *transport)
 
 enum mcomp_status transport_open(struct transport *transport, struct err *err)
 {
-    const struct dialler_callbacks calls = {.build_greeting = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
     transport->voters = consensus_voters(transport->config);
-    return dialler_open(&transport->dialler, transport->config, LOOKUP_HOME_PROCESSES, transport->loop, FRAME_OVERHEAD_BYTES, &calls, err);
+    return dialler_open(&transport->dialler, transport->config, LOOKUP_HOME_PROCESSES, transport->loop,
+                        FRAME_OVERHEAD_BYTES, &calls, err);
 }
 
 void transport_close(struct transport *transport)

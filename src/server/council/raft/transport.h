@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Connections between voters. Each voter connects to every other one and sends on that connection. It receives on the connections that it
- *  has accepted. */
+/** Connections between voters. Each voter connects to every other one and sends on that connection. It receives on the
+ *  connections that it has accepted. */
 #ifndef SERVER_COUNCIL_RAFT_TRANSPORT_H
 #define SERVER_COUNCIL_RAFT_TRANSPORT_H
 
@@ -15,20 +15,20 @@ struct inbound;
 /** State of another node's voter. */
 struct transport_peer {
     struct inbound *inbound; /* NULL if it is not connected. */
-    uint64_t id;         /* Voter ID from its Join. */
-    bool is_new;         /* Its log was empty when it connected. */
-    bool is_blank;       /* It has since confirmed that it is blank (see struct message_in). */
+    uint64_t id;             /* Voter ID from its Join. */
+    bool is_new;             /* Its log was empty when it connected. */
+    bool is_blank;           /* It has since confirmed that it is blank (see struct message_in). */
 };
 
 /** A voter's connections. Use only on the loop's thread. A zeroed struct counts as closed. */
 struct transport {
     const struct config *config; /* borrowed */
     uint32_t self, voters;
-    struct ev_loop *loop;        /* borrowed */
+    struct ev_loop *loop; /* borrowed */
     struct dialler dialler;
     struct transport_peer peer[CONSENSUS_VOTERS_MAX];
-    struct inbound *inbounds;        /* owned; includes rejected connections */
-    uint64_t tick_ns;            /* last transport_tick() */
+    struct inbound *inbounds; /* owned; includes rejected connections */
+    uint64_t tick_ns;         /* last transport_tick() */
     /** Returns our voter ID and whether our log is empty, for a Join. */
     void (*get_identity)(void *arg, uint64_t *id, bool *is_new);
     /** Delivers a message. Returns false if it is malformed. */

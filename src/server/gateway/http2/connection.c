@@ -12,14 +12,17 @@
 #include "net/daemon/rights.h"
 #include "server/gateway/http2/internal.h"
 
-#define STREAM_WINDOW_BYTES (GRPC_MESSAGE_BYTES_MAX + 1 + GRPC_PREFIX_BYTES) /* Flow control does not limit memory: reservations do. */
+/* Flow control does not limit memory: reservations do. */
+#define STREAM_WINDOW_BYTES (GRPC_MESSAGE_BYTES_MAX + 1 + GRPC_PREFIX_BYTES)
 #define CONNECTION_WINDOW_BYTES (64 << 20)
 #define QUEUED_FRAMES_MAX (4u * HTTP2_STREAMS_MAX) /* Input waits while more frames than this cannot be written. */
-#define BATCHES_MAX 8u                             /* output batches in one flush, so that other connections get their turn */
+#define BATCHES_MAX 8u /* output batches in one flush, so that other connections get their turn */
 #define KEEPALIVE_S 900
-#define NOTICE_NS 250000000u    /* The final GOAWAY follows after this time, even if the peer does not answer the PING. */
-#define REFUSING_NS 500000000u  /* time allowed for the first calls of a refused client to arrive */
-#define TRIM_NS 1000000000u     /* TLS buffers are released after this much idle time. */
+#define NOTICE_NS                                                                                                      \
+    250000000u                 /* The final GOAWAY follows after this time, even if the peer does not answer the PING. \
+                                */
+#define REFUSING_NS 500000000u /* time allowed for the first calls of a refused client to arrive */
+#define TRIM_NS 1000000000u    /* TLS buffers are released after this much idle time. */
 #define SHORTAGE_NS 2000000000u /* replaces stall_timeout for unread responses while memory is short */
 
 static void log_closing(struct http2_connection *connection, enum mcomp_status code, const char *reason)
@@ -62,7 +65,8 @@ static void drop_unsent(struct http2_connection *connection)
 
 static void end_session(struct http2_connection *connection)
 {
-    /* Cancelling one call may finish others, and so free their streams. Each stream therefore moves to the end of the list before it is closed. */
+    /* Cancelling one call may finish others, and so free their streams. Each stream therefore moves to the end of the
+     * list before it is closed. */
     for (uint32_t left = connection->stream_count; left > 0 && !TAILQ_EMPTY(&connection->streams); left--) {
         struct grpc_stream *stream = TAILQ_FIRST(&connection->streams);
         TAILQ_REMOVE(&connection->streams, stream, link);
@@ -96,7 +100,8 @@ void connection_close(struct http2_connection *connection)
 static bool can_skip_linger(const struct http2_connection *connection)
 {
     int unacknowledged;
-    return connection->server->is_draining && ioctl(connection->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0;
+    return connection->server->is_draining && ioctl(connection->channel.fd, SIOCOUTQ, &unacknowledged) == 0 &&
+           unacknowledged == 0;
 }
 
 /** Ends the session, and closes the connection once the peer has had time to read our last frames. */
@@ -112,11 +117,13 @@ static void connection_linger(struct http2_connection *connection)
         channel_trim(&connection->channel);
 }
 
-/** Queues the final GOAWAY. It covers every stream that nghttp2 has passed to us, so clients repeat no call that was started. */
+/** Queues the final GOAWAY. It covers every stream that nghttp2 has passed to us, so clients repeat no call that was
+ *  started. */
 static void submit_goaway(struct http2_connection *connection, uint32_t error_code, const char *reason)
 {
     int32_t last = nghttp2_session_get_last_proc_stream_id(connection->session);
-    if (nghttp2_submit_goaway(connection->session, NGHTTP2_FLAG_NONE, last, error_code, (const uint8_t *)reason, strlen(reason)) != 0)
+    if (nghttp2_submit_goaway(connection->session, NGHTTP2_FLAG_NONE, last, error_code, (const uint8_t *)reason,
+                              strlen(reason)) != 0)
         connection->close_tick = connection->server->tick + 1;
     connection->state = CONNECTION_DRAINING;
     connection_mark_dirty(connection);
@@ -133,10 +140,12 @@ void connection_go_away(struct http2_connection *connection, const char *reason)
     connection_mark_dirty(connection);
 }
 
-/* This limit comes before nghttp2's own. That one queues a GOAWAY without telling us, so we would go on to start calls that the client then repeats. */
+/* This limit comes before nghttp2's own. That one queues a GOAWAY without telling us, so we would go on to start calls
+ * that the client then repeats. */
 void connection_count_reset(struct http2_connection *connection)
 {
-    static const char reason[] = "the client cancels more than 10000 calls a second on one connection: cancel fewer, or use more connections";
+    static const char reason[] =
+        "the client cancels more than 10000 calls a second on one connection: cancel fewer, or use more connections";
     const uint64_t cost_ns = 1000000000u / HTTP2_RESETS_PER_S;
     uint64_t now_ns = clock_mono_ns();
     connection->resets_paid_ns = (connection->resets_paid_ns > now_ns ? connection->resets_paid_ns : now_ns) + cost_ns;
@@ -158,7 +167,8 @@ static ssize_t send_cb(nghttp2_session *session UNUSED, const uint8_t *data, siz
     return count > 0 ? (ssize_t)count : NGHTTP2_ERR_WOULDBLOCK;
 }
 
-static int send_data_cb(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *header, size_t bytes, nghttp2_data_source *source UNUSED, void *arg)
+static int send_data_cb(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *header, size_t bytes,
+                        nghttp2_data_source *source UNUSED, void *arg)
 {
     struct http2_server *server = ((struct http2_connection *)arg)->server;
     struct grpc_stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
@@ -188,7 +198,8 @@ static ssize_t send_some(struct http2_connection *connection, uint8_t *data, siz
     return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK) ? 0 : n;
 }
 
-/** Writes one batch of frames with one system call, and saves what the socket does not take. Returns false if the connection is lost. */
+/** Writes one batch of frames with one system call, and saves what the socket does not take. Returns false if the
+ *  connection is lost. */
 static bool write_batch(struct http2_connection *connection)
 {
     struct http2_server *server = connection->server;
@@ -209,12 +220,14 @@ static bool write_batch(struct http2_connection *connection)
     return true;
 }
 
-/** Writes output until there is none, the socket is full, or other connections are due. Returns false if the connection is lost. */
+/** Writes output until there is none, the socket is full, or other connections are due. Returns false if the connection
+ *  is lost. */
 static bool write_output(struct http2_connection *connection)
 {
     bool has_more = true;
     if (connection->unsent) {
-        ssize_t n = send_some(connection, connection->unsent + connection->unsent_at, connection->unsent_end - connection->unsent_at);
+        ssize_t n = send_some(connection, connection->unsent + connection->unsent_at,
+                              connection->unsent_end - connection->unsent_at);
         if (n < 0)
             return false;
         connection->unsent_at += (size_t)n;
@@ -230,7 +243,8 @@ static bool write_output(struct http2_connection *connection)
     return true;
 }
 
-static void abort_with(struct http2_connection *connection, uint32_t error_code, enum mcomp_status code, const char *reason)
+static void abort_with(struct http2_connection *connection, uint32_t error_code, enum mcomp_status code,
+                       const char *reason)
 {
     log_closing(connection, code, reason);
     submit_goaway(connection, error_code, reason);
@@ -275,14 +289,17 @@ static void flush_session(struct http2_connection *connection)
         connection_close(connection);
         return;
     }
-    if (!ev_is_active(&connection->writer) && !nghttp2_session_want_read(session) && !nghttp2_session_want_write(session)) {
+    if (!ev_is_active(&connection->writer) && !nghttp2_session_want_read(session) &&
+        !nghttp2_session_want_write(session)) {
         connection_linger(connection);
         return;
     }
     report_drained(connection);
-    bool may_read = !ev_is_active(&connection->writer) || nghttp2_session_get_outbound_queue_size(session) <= QUEUED_FRAMES_MAX;
+    bool may_read =
+        !ev_is_active(&connection->writer) || nghttp2_session_get_outbound_queue_size(session) <= QUEUED_FRAMES_MAX;
     set_watcher(connection, &connection->reader, may_read);
-    if (may_read && channel_has_buffered_input(&connection->channel)) { /* the socket does not signal what TLS has already read */
+    /* the socket does not signal what TLS has already read */
+    if (may_read && channel_has_buffered_input(&connection->channel)) {
         ev_feed_event(connection->server->loop, &connection->reader, EV_READ);
         connection->server->must_iterate = true;
     }
@@ -309,7 +326,8 @@ void connection_check_access(struct http2_connection *connection)
         return;
     if (atomic_load_explicit(&connection->user.must_close, memory_order_relaxed))
         abort_with(connection, NGHTTP2_CANCEL, MCOMP_CANCELLED, "an administrator closed the connection");
-    else if (connection->channel.tls && connection->rights_version != version && !rights_admit(NULL, &connection->caller, &err))
+    else if (connection->channel.tls && connection->rights_version != version &&
+             !rights_admit(NULL, &connection->caller, &err))
         abort_with(connection, http2_refusal_code(err.code), err.code, err.text);
     connection->rights_version = version;
 }
@@ -323,8 +341,10 @@ static void process_input(struct http2_connection *connection, const uint8_t *in
         return;
     char reason[ERR_TEXT_BYTES];
     snprintf(reason, sizeof reason, "the client does not follow HTTP/2 or its limits: %s",
-             result == NGHTTP2_ERR_CALLBACK_FAILURE ? "a request has far more than 16 KiB of headers" : nghttp2_strerror((int)result));
-    abort_with(connection, result == NGHTTP2_ERR_BAD_CLIENT_MAGIC ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_ENHANCE_YOUR_CALM, MCOMP_INVALID_ARGUMENT, reason);
+             result == NGHTTP2_ERR_CALLBACK_FAILURE ? "a request has far more than 16 KiB of headers"
+                                                    : nghttp2_strerror((int)result));
+    abort_with(connection, result == NGHTTP2_ERR_BAD_CLIENT_MAGIC ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_ENHANCE_YOUR_CALM,
+               MCOMP_INVALID_ARGUMENT, reason);
 }
 
 static void process_refused_input(struct http2_connection *connection, const uint8_t *input, size_t bytes)
@@ -343,7 +363,8 @@ static void reader_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UN
     if (connection->state == CONNECTION_CLOSED)
         return;
     bool discards = connection->state == CONNECTION_LINGERING; /* without decrypting */
-    ssize_t n = discards ? recv(connection->channel.fd, in, HTTP2_IN_BYTES, MSG_DONTWAIT) : channel_recv(&connection->channel, in, HTTP2_IN_BYTES);
+    ssize_t n = discards ? recv(connection->channel.fd, in, HTTP2_IN_BYTES, MSG_DONTWAIT)
+                         : channel_recv(&connection->channel, in, HTTP2_IN_BYTES);
     if (n > 0 && connection->session)
         process_input(connection, in, (size_t)n);
     else if (n > 0 && connection->refusal)
@@ -354,12 +375,16 @@ static void reader_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UN
 
 /* ---- opening ---- */
 
-struct http2_connection *connection_create(struct http2_server *server, struct channel channel, struct http2_share *share)
+struct http2_connection *connection_create(struct http2_server *server, struct channel channel,
+                                           struct http2_share *share)
 {
     struct http2_connection *connection = malloc(sizeof *connection);
     if (!connection)
         return NULL;
-    *connection = (struct http2_connection){.server = server, .share = share, .channel = channel, .active_tick = server->tick,
+    *connection = (struct http2_connection){.server = server,
+                                            .share = share,
+                                            .channel = channel,
+                                            .active_tick = server->tick,
                                             .rights_version = atomic_load(&rights_version) - 1};
     if (channel_peer(&channel))
         connection->caller = *channel_peer(&channel);
@@ -397,7 +422,8 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
         connection_close(connection);
         return;
     }
-    (void)setsockopt(connection->channel.fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP */
+    /* these two calls cannot fail on TCP */
+    (void)setsockopt(connection->channel.fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)enable_tcp_keepalive(connection->channel.fd, KEEPALIVE_S);
     connection->has_slot = true;
     connection->share->connections++;
@@ -413,7 +439,8 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
         process_input(connection, input, bytes);
 }
 
-void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason, const uint8_t *input, size_t bytes)
+void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason,
+                       const uint8_t *input, size_t bytes)
 {
     struct http2_server *server = connection->server;
     if (!server->is_draining && server->refusing < HTTP2_CLOSING_CONNECTIONS)
@@ -436,8 +463,10 @@ void connection_refuse(struct http2_connection *connection, enum mcomp_status co
 static uint64_t unread_timeout_ns(const struct http2_connection *connection)
 {
     const struct http2_server *server = connection->server;
-    bool must_yield = server->tick < server->shortage_tick && connection->share->bytes > server->options.max_buffers / 8;
-    return must_yield && server->options.stall_timeout_ns > SHORTAGE_NS ? SHORTAGE_NS : server->options.stall_timeout_ns;
+    bool must_yield =
+        server->tick < server->shortage_tick && connection->share->bytes > server->options.max_buffers / 8;
+    return must_yield && server->options.stall_timeout_ns > SHORTAGE_NS ? SHORTAGE_NS
+                                                                        : server->options.stall_timeout_ns;
 }
 
 /** Fails the requests that have stalled. Returns a stream whose response has stalled, or NULL. */
@@ -445,13 +474,14 @@ static struct grpc_stream *check_streams(struct http2_connection *connection, ui
 {
     const struct http2_server *server = connection->server;
     struct grpc_stream *stream;
-    TAILQ_FOREACH(stream, &connection->streams, link) {
+    TAILQ_FOREACH (stream, &connection->streams, link) {
         /* A stream of requests may stay open for long before its first message. */
         bool is_stalled = stream->state == STREAM_RECEIVING && (!stream->takes_stream || stream->prefix_used > 0) &&
                           has_expired(server, stream->progress_tick, server->options.stall_timeout_ns);
         bool has_output = !stream->is_closed && (stream->state == STREAM_FINISHED || !STAILQ_EMPTY(&stream->output));
         if (is_stalled)
-            stream_reject(stream, "200", MCOMP_DEADLINE_EXCEEDED, "the rest of the request did not arrive within server.stall_timeout: send it again");
+            stream_reject(stream, "200", MCOMP_DEADLINE_EXCEEDED,
+                          "the rest of the request did not arrive within server.stall_timeout: send it again");
         else if (has_output && has_expired(server, stream->progress_tick, unread_ns))
             return stream;
     }
@@ -462,7 +492,8 @@ static struct grpc_stream *check_streams(struct http2_connection *connection, ui
 static void check_certificate_expiry(struct http2_connection *connection)
 {
     static const char reason[] = "the client's certificate has expired: make a new one with 'mcomp cert'";
-    int64_t over_s = connection->channel.tls ? (int64_t)ev_now(connection->server->loop) - connection->caller.not_after_s : 0;
+    int64_t over_s =
+        connection->channel.tls ? (int64_t)ev_now(connection->server->loop) - connection->caller.not_after_s : 0;
     if (over_s > RIGHTS_EXPIRY_GRACE_S)
         abort_with(connection, http2_refusal_code(MCOMP_UNAUTHENTICATED), MCOMP_UNAUTHENTICATED, reason);
     else if (over_s > 0)

@@ -20,13 +20,25 @@ bool grpc_parse_timeout(const uint8_t *value, size_t bytes, uint32_t *timeout_ms
         count = count * 10 + (uint64_t)(value[i] - '0');
     }
     switch (value[bytes - 1]) {
-    case 'H': count *= 3600000; break;
-    case 'M': count *= 60000; break;
-    case 'S': count *= 1000; break;
-    case 'm': break;
-    case 'u': count = (count + 999) / 1000; break;
-    case 'n': count = (count + 999999) / 1000000; break;
-    default: return false;
+    case 'H':
+        count *= 3600000;
+        break;
+    case 'M':
+        count *= 60000;
+        break;
+    case 'S':
+        count *= 1000;
+        break;
+    case 'm':
+        break;
+    case 'u':
+        count = (count + 999) / 1000;
+        break;
+    case 'n':
+        count = (count + 999999) / 1000000;
+        break;
+    default:
+        return false;
     }
     *timeout_ms = count < GRPC_TIMEOUT_MS_MAX ? (uint32_t)count : GRPC_TIMEOUT_MS_MAX;
     return true;
@@ -37,7 +49,8 @@ bool grpc_is_content_type(const uint8_t *value, size_t bytes)
     static const char longest[] = "application/grpc+proto";
     const uint8_t *parameters = memchr(value, ';', bytes);
     size_t length = parameters ? (size_t)(parameters - value) : bytes;
-    return (length == strlen("application/grpc") || length == strlen(longest)) && strncasecmp((const char *)value, longest, length) == 0;
+    return (length == strlen("application/grpc") || length == strlen(longest)) &&
+           strncasecmp((const char *)value, longest, length) == 0;
 }
 
 size_t grpc_encode_status_text(char out[GRPC_STATUS_TEXT_BYTES], const char *text)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Declarations private to this directory.
  *
- *  Events only change state, queue frames in nghttp2 and mark the connection as dirty. Once for each iteration of the loop, the server writes the output of the
- *  dirty connections, and frees those that are finished. */
+ *  Events only change state, queue frames in nghttp2 and mark the connection as dirty. Once for each iteration of the
+ *  loop, the server writes the output of the dirty connections, and frees those that are finished. */
 #ifndef SERVER_GATEWAY_HTTP2_INTERNAL_H
 #define SERVER_GATEWAY_HTTP2_INTERNAL_H
 
@@ -15,7 +15,8 @@
 
 #define HTTP2_STREAMS_MAX 1024u
 #define HTTP2_HEADER_BYTES_MAX 16384u
-#define HTTP2_RESETS_BURST 10000u /* nghttp2's defaults, 1000 and 33, would disconnect clients and proxies that cancel many calls. */
+/* nghttp2's defaults, 1000 and 33, would disconnect clients and proxies that cancel many calls. */
+#define HTTP2_RESETS_BURST 10000u
 #define HTTP2_RESETS_PER_S 10000u
 #define HTTP2_FRAME_HEADER_BYTES 9u
 #define HTTP2_IN_BYTES (128u << 10)
@@ -23,13 +24,16 @@
 #define GRPC_PREFIX_BYTES 5u /* before each message: the compression flag and the length */
 #define GRPC_PATH_BYTES 128u
 
-/* Timeouts count ticks of a timer, so that the time in which this process did not run is not held against its callers. */
+/* Timeouts count ticks of a timer, so that the time in which this process did not run is not held against its
+ * callers. */
 #define TICK_MS 250u
 #define CLOSE_TICKS 8u /* time allowed for a peer to read our last frames, or to finish its calls after an eviction */
 
-#define HTTP2_NO_MEMORY_TEXT "the gateway's buffers are full: try again later, make fewer large calls at a time, or raise server.max_buffers"
+#define HTTP2_NO_MEMORY_TEXT \
+    "the gateway's buffers are full: try again later, make fewer large calls at a time, or raise server.max_buffers"
 
-/** What one user holds: the user of a certificate, or an IP address without TLS. It is freed with its last connection. */
+/** What one user holds: the user of a certificate, or an IP address without TLS. It is freed with its last
+ *  connection. */
 struct http2_share {
     LIST_ENTRY(http2_share) link;
     uint32_t refs;
@@ -54,8 +58,9 @@ enum stream_state {
 
 /** One call. It is freed when nghttp2 has closed it and the service does not have it. */
 struct grpc_stream {
-    TAILQ_ENTRY(grpc_stream) link;       /* in connection->streams */
-    TAILQ_ENTRY(grpc_stream) state_link; /* in server->receiving if RECEIVING, in connection->queued if QUEUED, in connection->drained if `is_drained` */
+    TAILQ_ENTRY(grpc_stream) link; /* in connection->streams */
+    /* in server->receiving if RECEIVING, in connection->queued if QUEUED, in connection->drained if `is_drained` */
+    TAILQ_ENTRY(grpc_stream) state_link;
     struct http2_connection *connection;
     int32_t id;
     enum stream_state state;
@@ -71,7 +76,7 @@ struct grpc_stream {
     size_t header_bytes;
     bool is_post, is_grpc, is_compressed, has_bad_timeout;
     bool takes_stream;
-    bool has_message; /* the request `message` of a unary call is complete */
+    bool has_message;     /* the request `message` of a unary call is complete */
     uint64_t deadline_ns; /* monotonic, or 0 */
     uint8_t prefix[GRPC_PREFIX_BYTES], prefix_used;
     uint8_t *message; /* owned; NULL until the prefix is complete */
@@ -90,11 +95,12 @@ TAILQ_HEAD(stream_list, grpc_stream);
 
 enum connection_state {
     CONNECTION_OPEN,
-    CONNECTION_NOTIFIED,  /* the first GOAWAY is queued. Streams that were already on their way are still accepted */
-    CONNECTION_DRAINING,  /* the final GOAWAY is queued */
-    CONNECTION_REFUSING,  /* it has no session, and fails all calls */
-    CONNECTION_LINGERING, /* the session is over. Input is discarded until the peer closes, so that it can read our last frames */
-    CONNECTION_CLOSED     /* it is freed once the service has finished its streams */
+    CONNECTION_NOTIFIED, /* the first GOAWAY is queued. Streams that were already on their way are still accepted */
+    CONNECTION_DRAINING, /* the final GOAWAY is queued */
+    CONNECTION_REFUSING, /* it has no session, and fails all calls */
+    /* the session is over. Input is discarded until the peer closes, so that it can read our last frames */
+    CONNECTION_LINGERING,
+    CONNECTION_CLOSED /* it is freed once the service has finished its streams */
 };
 
 struct http2_connection {
@@ -105,7 +111,7 @@ struct http2_connection {
     struct identity caller;
     uint32_t rights_version; /* with which the caller was last admitted */
     struct connected_user user;
-    nghttp2_session *session; /* owned; NULL from REFUSING on */
+    nghttp2_session *session;      /* owned; NULL from REFUSING on */
     struct http2_refusal *refusal; /* owned; NULL unless REFUSING */
     enum connection_state state;
     bool is_dirty;
@@ -114,12 +120,12 @@ struct http2_connection {
     bool has_acknowledged_notice; /* the peer has answered the PING that follows the first GOAWAY */
     const char *goaway_reason;    /* a literal */
     ev_io reader, writer;
-    uint64_t active_tick;      /* last input, or end of a stream */
-    uint64_t output_tick;      /* when `unsent` last advanced */
-    uint64_t state_tick;       /* when it became NOTIFIED or REFUSING */
-    uint64_t close_tick;       /* when it is closed at the latest, or 0 */
-    uint64_t resets_paid_ns;   /* monotonic; when the stream resets so far would be over at the allowed rate */
-    uint8_t *unsent;           /* owned; [unsent_at, unsent_end) is output that the socket has not taken */
+    uint64_t active_tick;    /* last input, or end of a stream */
+    uint64_t output_tick;    /* when `unsent` last advanced */
+    uint64_t state_tick;     /* when it became NOTIFIED or REFUSING */
+    uint64_t close_tick;     /* when it is closed at the latest, or 0 */
+    uint64_t resets_paid_ns; /* monotonic; when the stream resets so far would be over at the allowed rate */
+    uint8_t *unsent;         /* owned; [unsent_at, unsent_end) is output that the socket has not taken */
     size_t unsent_at, unsent_end;
     struct stream_list streams, queued, drained;
     uint32_t stream_count, running;
@@ -166,7 +172,9 @@ static inline bool has_expired(const struct http2_server *server, uint64_t tick,
 /** Returns the error code of a GOAWAY that refuses a connection for this reason. */
 static inline uint32_t http2_refusal_code(enum mcomp_status code)
 {
-    return code == MCOMP_UNAUTHENTICATED ? NGHTTP2_INADEQUATE_SECURITY : code == MCOMP_RESOURCE_EXHAUSTED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_NO_ERROR;
+    return code == MCOMP_UNAUTHENTICATED      ? NGHTTP2_INADEQUATE_SECURITY
+           : code == MCOMP_RESOURCE_EXHAUSTED ? NGHTTP2_ENHANCE_YOUR_CALM
+                                              : NGHTTP2_NO_ERROR;
 }
 
 /* ---- shares.c ---- */
@@ -191,7 +199,8 @@ struct http2_connection *share_find_victim(const struct http2_server *server, co
 struct http2_refusal *refusal_start(struct channel *channel, enum mcomp_status code, const char *reason);
 
 /** Fails the calls that the input begins. Returns false if the client does not read the answers. */
-MUST_CHECK bool refusal_process(struct http2_refusal *refusal, struct channel *channel, const uint8_t *input, size_t bytes);
+MUST_CHECK bool refusal_process(struct http2_refusal *refusal, struct channel *channel, const uint8_t *input,
+                                size_t bytes);
 
 void refusal_send_goaway(const struct http2_refusal *refusal, struct channel *channel);
 
@@ -200,7 +209,8 @@ void refusal_send_goaway(const struct http2_refusal *refusal, struct channel *ch
 /** Returns NULL if out of memory. The stream is counted against its user's share, even if that is used up. */
 struct grpc_stream *stream_create(struct http2_connection *connection, int32_t id);
 
-/** Counts memory against the stream's user. If there is no space, stalled requests of other streams are failed first. */
+/** Counts memory against the stream's user. If there is no space, stalled requests of other streams are failed
+ *  first. */
 MUST_CHECK bool stream_claim_memory(struct grpc_stream *stream, size_t bytes);
 
 /** Frees the request message, and prepares for the next. */
@@ -210,7 +220,8 @@ void stream_drop_message(struct grpc_stream *stream);
 void stream_set_state(struct grpc_stream *stream, enum stream_state state);
 
 /** Answers a stream that the service has not seen, and never will. `http_status` has three digits. */
-void stream_reject(struct grpc_stream *stream, const char *http_status, enum mcomp_status status, const char *format, ...) PRINTF_LIKE(4, 5);
+void stream_reject(struct grpc_stream *stream, const char *http_status, enum mcomp_status status, const char *format,
+                   ...) PRINTF_LIKE(4, 5);
 
 /** Discards the stream's output and sends RST_STREAM. The service is told at once. May free the stream. */
 void stream_reset(struct grpc_stream *stream, uint32_t error_code);
@@ -234,19 +245,23 @@ void request_start_queued(struct http2_connection *connection);
 /** Sets the callbacks that collect output. */
 void connection_set_callbacks(nghttp2_session_callbacks *callbacks);
 
-/** Creates a connection that owns the channel and the reference to the share. Returns NULL, and takes neither, if out of memory. */
-struct http2_connection *connection_create(struct http2_server *server, struct channel channel, struct http2_share *share);
+/** Creates a connection that owns the channel and the reference to the share. Returns NULL, and takes neither, if out
+ *  of memory. */
+struct http2_connection *connection_create(struct http2_server *server, struct channel channel,
+                                           struct http2_share *share);
 
 /** Starts the session of a new connection, and processes the input that has been read so far. */
 void connection_serve(struct http2_connection *connection, const uint8_t *input, size_t bytes);
 
 /** Refuses a new connection, whose input so far is given. */
-void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason, const uint8_t *input, size_t bytes);
+void connection_refuse(struct http2_connection *connection, enum mcomp_status code, const char *reason,
+                       const uint8_t *input, size_t bytes);
 
 /** Starts a graceful shutdown. `reason` is sent to the peer. Does nothing if one has been started. */
 void connection_go_away(struct http2_connection *connection, const char *reason);
 
-/** Counts a stream reset, and accepts no further streams if they come too fast. May be called from nghttp2's callbacks. */
+/** Counts a stream reset, and accepts no further streams if they come too fast. May be called from nghttp2's
+ *  callbacks. */
 void connection_count_reset(struct http2_connection *connection);
 
 /** Closes the socket at once, and cancels the streams. */

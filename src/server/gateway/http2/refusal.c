@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tells a client why its connection is refused.
  *
- *  After SETTINGS and GOAWAY alone, stock clients would reconnect without a pause, and their calls would never fail. So the calls of a refused connection are
- *  failed for a moment, before the GOAWAY. That takes only the frame headers, and a client without a valid certificate never reaches nghttp2. */
+ *  After SETTINGS and GOAWAY alone, stock clients would reconnect without a pause, and their calls would never fail. So
+ *  the calls of a refused connection are failed for a moment, before the GOAWAY. That takes only the frame headers, and
+ *  a client without a valid certificate never reaches nghttp2. */
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,8 @@ struct http2_refusal {
 };
 
 /** Returns false unless the socket takes the whole frame. */
-static bool send_frame(struct channel *channel, uint8_t type, uint8_t flags, uint32_t id, const void *payload, size_t bytes)
+static bool send_frame(struct channel *channel, uint8_t type, uint8_t flags, uint32_t id, const void *payload,
+                       size_t bytes)
 {
     uint8_t header[HTTP2_FRAME_HEADER_BYTES] = {0, (uint8_t)(bytes >> 8), (uint8_t)bytes, type, flags};
     const struct iovec parts[] = {{header, sizeof header}, {(void *)payload, bytes}};
@@ -92,7 +94,8 @@ struct http2_refusal *refusal_start(struct channel *channel, enum mcomp_status c
     return refusal;
 }
 
-/** Answers the frame whose header is complete. Only the first SETTINGS and a limited number of calls get an answer, so input cannot cause much work. */
+/** Answers the frame whose header is complete. Only the first SETTINGS and a limited number of calls get an answer, so
+ *  input cannot cause much work. */
 static bool answer_frame(struct http2_refusal *refusal, struct channel *channel)
 {
     const uint8_t *header = refusal->header;
@@ -108,7 +111,8 @@ static bool answer_frame(struct http2_refusal *refusal, struct channel *channel)
     if (header[3] != NGHTTP2_HEADERS || id <= refusal->last_stream_id || id > 2 * HTTP2_STREAMS_MAX)
         return true;
     refusal->last_stream_id = id;
-    return send_frame(channel, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM, id, refusal->trailers, refusal->trailer_bytes);
+    return send_frame(channel, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM, id,
+                      refusal->trailers, refusal->trailer_bytes);
 }
 
 bool refusal_process(struct http2_refusal *refusal, struct channel *channel, const uint8_t *input, size_t bytes)

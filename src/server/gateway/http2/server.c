@@ -8,7 +8,8 @@
 
 #define STOPPING_TEXT "the node is shutting down: connect to another node"
 #define FULL_TEXT "the gateway has reached server.max_connections: try again later, or use fewer channels"
-#define EVICTED_TEXT "the gateway has reached server.max_connections, and this user has the most: another user needs this connection"
+#define EVICTED_TEXT \
+    "the gateway has reached server.max_connections, and this user has the most: another user needs this connection"
 
 /* ---- the loop ---- */
 
@@ -32,7 +33,8 @@ static void flush_cb(struct ev_loop *loop, ev_prepare *watcher, int events UNUSE
     struct http2_server *server = watcher->data;
     server->must_iterate = false;
     flush_dirty(server);
-    if (server->must_iterate || !TAILQ_EMPTY(&server->dirty)) /* the service's own ev_prepare watchers have already run */
+    /* the service's own ev_prepare watchers have already run */
+    if (server->must_iterate || !TAILQ_EMPTY(&server->dirty))
         ev_idle_start(loop, &server->stay_awake);
     else
         ev_idle_stop(loop, &server->stay_awake);
@@ -53,7 +55,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     struct http2_server *server = watcher->data;
     struct http2_connection *connection;
     server->tick++;
-    TAILQ_FOREACH(connection, &server->connections, link)
+    TAILQ_FOREACH (connection, &server->connections, link)
         connection_tick(connection);
     if (log_limit_tick(&server->log_limit, "gateway") || !TAILQ_EMPTY(&server->connections))
         ev_timer_again(loop, watcher); /* so that missed ticks are not made up for */
@@ -82,7 +84,7 @@ static bool find_slot(struct http2_server *server, const struct http2_connection
 static bool close_lingering(struct http2_server *server)
 {
     struct http2_connection *connection;
-    TAILQ_FOREACH(connection, &server->connections, link) {
+    TAILQ_FOREACH (connection, &server->connections, link) {
         if (connection->state == CONNECTION_REFUSING || connection->state == CONNECTION_LINGERING) {
             connection_close(connection);
             return true;
@@ -91,11 +93,14 @@ static bool close_lingering(struct http2_server *server)
     return false;
 }
 
-/** Returns a new connection that owns the channel. Returns NULL if there is no descriptor or memory for one, after sending `code` and `reason` and closing. */
-static struct http2_connection *add_connection(struct http2_server *server, struct channel channel, enum mcomp_status code, const char *reason)
+/** Returns a new connection that owns the channel. Returns NULL if there is no descriptor or memory for one, after
+ *  sending `code` and `reason` and closing. */
+static struct http2_connection *add_connection(struct http2_server *server, struct channel channel,
+                                               enum mcomp_status code, const char *reason)
 {
     uint32_t limit = server->options.max_connections + HTTP2_RESERVED_CONNECTIONS + HTTP2_CLOSING_CONNECTIONS;
-    struct http2_share *share = server->connection_count < limit || close_lingering(server) ? share_acquire(server, &channel) : NULL;
+    struct http2_share *share =
+        server->connection_count < limit || close_lingering(server) ? share_acquire(server, &channel) : NULL;
     struct http2_connection *connection = share ? connection_create(server, channel, share) : NULL;
     if (!ev_is_active(&server->timer))
         ev_timer_again(server->loop, &server->timer);
@@ -124,11 +129,13 @@ void http2_server_adopt(struct http2_server *server, struct channel channel, con
         connection_refuse(connection, code, reason, input, bytes);
 }
 
-void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason, const uint8_t *input, size_t bytes)
+void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason,
+                         const uint8_t *input, size_t bytes)
 {
     struct http2_connection *connection = add_connection(server, channel, reason->code, reason->text);
     stat_add(&server->options.stats->refused, 1);
-    if (reason->code != MCOMP_UNAUTHENTICATED && log_limit_allow(&server->log_limit, "gateway")) /* the listener has logged those */
+    /* the listener has logged those */
+    if (reason->code != MCOMP_UNAUTHENTICATED && log_limit_allow(&server->log_limit, "gateway"))
         log_err(LOG_WARN, "gateway", "accept", "", reason);
     if (connection)
         connection_refuse(connection, reason->code, reason->text, input, bytes);
@@ -137,7 +144,7 @@ void http2_server_refuse(struct http2_server *server, struct channel channel, co
 void http2_server_check_access(struct http2_server *server)
 {
     struct http2_connection *connection;
-    TAILQ_FOREACH(connection, &server->connections, link)
+    TAILQ_FOREACH (connection, &server->connections, link)
         connection_check_access(connection);
 }
 
@@ -156,7 +163,8 @@ struct http2_server *http2_server_create(struct ev_loop *loop, const struct http
     request_set_callbacks(server->callbacks);
     connection_set_callbacks(server->callbacks);
     nghttp2_option_set_no_closed_streams(server->session_options, 1);
-    nghttp2_option_set_stream_reset_rate_limit(server->session_options, 3 * HTTP2_RESETS_BURST, HTTP2_RESETS_PER_S); /* see connection_count_reset() */
+    /* see connection_count_reset() */
+    nghttp2_option_set_stream_reset_rate_limit(server->session_options, 3 * HTTP2_RESETS_BURST, HTTP2_RESETS_PER_S);
     nghttp2_option_set_max_continuations(server->session_options, CONTINUATIONS_MAX);
     server->options = *options;
     server->loop = loop;
@@ -183,14 +191,14 @@ void http2_server_drain(struct http2_server *server, void (*done)(void *arg), vo
     server->is_draining = true;
     server->drained = done;
     server->drained_arg = arg;
-    TAILQ_FOREACH(connection, &server->connections, link)
+    TAILQ_FOREACH (connection, &server->connections, link)
         connection_go_away(connection, STOPPING_TEXT);
 }
 
 void http2_server_close_all(struct http2_server *server)
 {
     struct http2_connection *connection;
-    TAILQ_FOREACH(connection, &server->connections, link)
+    TAILQ_FOREACH (connection, &server->connections, link)
         connection_close_after_output(connection, STOPPING_TEXT);
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The HTTP/2 connections of one event loop, and the limits that they share. For the loop's thread only, unless noted otherwise. */
+/** The HTTP/2 connections of one event loop, and the limits that they share. For the loop's thread only, unless noted
+ *  otherwise. */
 #ifndef SERVER_GATEWAY_HTTP2_SERVER_H
 #define SERVER_GATEWAY_HTTP2_SERVER_H
 
@@ -30,7 +31,8 @@ struct http2_options {
 
 struct http2_server;
 
-/** Returns NULL if out of memory. Responses are written by an ev_prepare watcher of the lowest priority, once for each iteration of the loop. */
+/** Returns NULL if out of memory. Responses are written by an ev_prepare watcher of the lowest priority, once for each
+ *  iteration of the loop. */
 MUST_CHECK struct http2_server *http2_server_create(struct ev_loop *loop, const struct http2_options *options);
 
 /** Sets options.service. Until there is one, the server can only refuse connections. */
@@ -40,12 +42,14 @@ void http2_server_set_service(struct http2_server *server, const struct grpc_ser
 void http2_server_adopt(struct http2_server *server, struct channel channel, const uint8_t *input, size_t bytes);
 
 /** Takes ownership of a connection, and fails its first calls with this error before it closes it. */
-void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason, const uint8_t *input, size_t bytes);
+void http2_server_refuse(struct http2_server *server, struct channel channel, const struct err *reason,
+                         const uint8_t *input, size_t bytes);
 
 /** Closes the connections whose users have lost their rights, or that an administrator has asked to close. */
 void http2_server_check_access(struct http2_server *server);
 
-/** Sends GOAWAY on all connections, and refuses new ones. Calls done(arg) once, from the loop, when all connections are closed and all streams finished. */
+/** Sends GOAWAY on all connections, and refuses new ones. Calls done(arg) once, from the loop, when all connections are
+ *  closed and all streams finished. */
 void http2_server_drain(struct http2_server *server, void (*done)(void *arg), void *arg);
 
 /** Sends as much of the queued output as the sockets take, and closes all connections. This cancels their streams. */
@@ -54,8 +58,8 @@ void http2_server_close_all(struct http2_server *server);
 /** Frees the server. Its connections must be closed, and the service must have finished all streams. */
 void http2_server_free(struct http2_server *server);
 
-/** Sends a GOAWAY with the reason on a new connection, without blocking. No SETTINGS precede it, so clients count the attempt as failed: they back off, or try
- *  another address. Thread-safe. */
+/** Sends a GOAWAY with the reason on a new connection, without blocking. No SETTINGS precede it, so clients count the
+ *  attempt as failed: they back off, or try another address. Thread-safe. */
 void http2_send_refusal(struct channel *channel, enum mcomp_status code, const char *reason);
 
 #endif

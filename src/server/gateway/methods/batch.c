@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Batch: runs each operation as a nested call of its own method.
  *
- *  Results are encoded as they arrive. Before anything starts, each operation gets a slot in memory and in the response that is large enough for the result of
- *  any write, and for an error with a short message. So only reads and gets can fail for lack of space, and the outcome of a write is never lost. */
+ *  Results are encoded as they arrive. Before anything starts, each operation gets a slot in memory and in the response
+ *  that is large enough for the result of any write, and for an error with a short message. So only reads and gets can
+ *  fail for lack of space, and the outcome of a write is never lost. */
 #include <string.h>
 
 #include "base/text.h"
@@ -15,9 +16,10 @@
 #define IN_FLIGHT_MAX 32u
 #define RESPONSE_BYTES_MAX ((4u << 20) - 1)
 #define SLOT_BYTES 160u
-#define RESULT_OVERHEAD_BYTES 24u                                /* tags and lengths around the data of a read, or the message of an error */
-#define SHORT_MESSAGE_BYTES (SLOT_BYTES - RESULT_OVERHEAD_BYTES) /* an error with a message of this length fits into its slot */
-#define RESULTS_FIELD 1u                                         /* number of BatchResponse.results */
+#define RESULT_OVERHEAD_BYTES 24u /* tags and lengths around the data of a read, or the message of an error */
+/* an error with a message of this length fits into its slot */
+#define SHORT_MESSAGE_BYTES (SLOT_BYTES - RESULT_OVERHEAD_BYTES)
+#define RESULTS_FIELD 1u /* number of BatchResponse.results */
 
 struct slot {
     struct batch *batch;
@@ -30,7 +32,8 @@ struct batch {
     struct rpc *rpc;
     const Mcomp__Api__V1__BatchRequest *request;
     struct slot *slots;
-    ProtobufCMessageUnknownField *results; /* protobuf-c copies unknown fields to its output, so they can hold messages that are already encoded */
+    /* protobuf-c copies unknown fields to its output, so they can hold messages that are already encoded */
+    ProtobufCMessageUnknownField *results;
     size_t started, in_flight;
     size_t reserved_bytes; /* upper bound of the response's size */
 };
@@ -52,7 +55,8 @@ static void handle_fetch_add(struct rpc *rpc, const ProtobufCMessage *request)
         return;
     }
     operations[0] = (Mcomp__Api__V1__Operation *)request;
-    transaction_run(rpc, &(struct transaction_args){.operations = operations, .count = 1, .is_single = true, .done = respond_fetch_add});
+    transaction_run(rpc, &(struct transaction_args){
+                             .operations = operations, .count = 1, .is_single = true, .done = respond_fetch_add});
 }
 
 /* ---- results ---- */
@@ -84,14 +88,15 @@ static const char *grow_slot(struct slot *slot, size_t bytes)
 static const char *store_result(struct slot *slot, const Mcomp__Api__V1__OperationResult *result)
 {
     uint8_t prefix[VARINT_BYTES_MAX];
-    size_t bytes = protobuf_c_message_get_packed_size(&result->base), prefix_bytes = (size_t)(varint_put(prefix, bytes) - prefix);
+    size_t bytes = protobuf_c_message_get_packed_size(&result->base),
+           prefix_bytes = (size_t)(varint_put(prefix, bytes) - prefix);
     const char *problem = grow_slot(slot, 1 + prefix_bytes + bytes); /* 1: the tag, which protobuf-c adds */
     if (problem)
         return problem;
     memcpy(slot->buffer, prefix, prefix_bytes);
     protobuf_c_message_pack(&result->base, slot->buffer + prefix_bytes);
-    slot->batch->results[index_of(slot)] =
-        (ProtobufCMessageUnknownField){RESULTS_FIELD, PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, prefix_bytes + bytes, slot->buffer};
+    slot->batch->results[index_of(slot)] = (ProtobufCMessageUnknownField){
+        RESULTS_FIELD, PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, prefix_bytes + bytes, slot->buffer};
     return NULL;
 }
 
@@ -115,8 +120,9 @@ static void store_response(struct slot *slot, const ProtobufCMessage *response)
 {
     Mcomp__Api__V1__Operation__KindCase kind = slot->batch->request->operations[index_of(slot)]->kind_case;
     Mcomp__Api__V1__OperationResult result = MCOMP__API__V1__OPERATION_RESULT__INIT;
-    result.kind_case = (Mcomp__Api__V1__OperationResult__KindCase)kind; /* an operation and its result have the same field number */
-    result.read = (Mcomp__Api__V1__ReadResponse *)response;             /* all members of the oneof are pointers to messages */
+    /* an operation and its result have the same field number */
+    result.kind_case = (Mcomp__Api__V1__OperationResult__KindCase)kind;
+    result.read = (Mcomp__Api__V1__ReadResponse *)response; /* all members of the oneof are pointers to messages */
     const char *problem = store_result(slot, &result);
     if (!problem)
         return;
@@ -131,13 +137,18 @@ static const char *check_operation(const Mcomp__Api__V1__Operation *operation)
 {
     static const char no_previous[] = "return_previous is not available in Batch: use a single call";
     switch (operation->kind_case) {
-    case MCOMP__API__V1__OPERATION__KIND__NOT_SET: return "the operation is empty: set one of its fields";
-    case MCOMP__API__V1__OPERATION__KIND_PUT: return operation->put->return_previous ? no_previous : NULL;
-    case MCOMP__API__V1__OPERATION__KIND_DELETE: return operation->delete_->return_previous ? no_previous : NULL;
+    case MCOMP__API__V1__OPERATION__KIND__NOT_SET:
+        return "the operation is empty: set one of its fields";
+    case MCOMP__API__V1__OPERATION__KIND_PUT:
+        return operation->put->return_previous ? no_previous : NULL;
+    case MCOMP__API__V1__OPERATION__KIND_DELETE:
+        return operation->delete_->return_previous ? no_previous : NULL;
     case MCOMP__API__V1__OPERATION__KIND_CHECK_BYTES:
     case MCOMP__API__V1__OPERATION__KIND_CHECK_KEY:
-    case MCOMP__API__V1__OPERATION__KIND_CHECK_LOCK: return "a check has no effect in Batch, whose operations are independent: use Transact";
-    default: return NULL;
+    case MCOMP__API__V1__OPERATION__KIND_CHECK_LOCK:
+        return "a check has no effect in Batch, whose operations are independent: use Transact";
+    default:
+        return NULL;
     }
 }
 
@@ -171,7 +182,8 @@ static bool start_nested(struct slot *slot, const Mcomp__Api__V1__Operation *ope
     };
     MC_ASSERT(operation->kind_case < sizeof handlers / sizeof *handlers);
     rpc_handler *handler = handlers[operation->kind_case];
-    const ProtobufCMessage *request = handler == handle_fetch_add ? &operation->base : (const ProtobufCMessage *)operation->read;
+    const ProtobufCMessage *request =
+        handler == handle_fetch_add ? &operation->base : (const ProtobufCMessage *)operation->read;
     return rpc_start_nested(slot->batch->rpc, handler, request, on_operation_done, slot);
 }
 
@@ -181,18 +193,22 @@ static void start_operation(struct slot *slot)
     struct batch *batch = slot->batch;
     const Mcomp__Api__V1__Operation *operation = batch->request->operations[index_of(slot)];
     bool is_read = operation->kind_case == MCOMP__API__V1__OPERATION__KIND_READ;
-    size_t read_bytes = is_read && (uint32_t)operation->read->length <= range_transfer_bytes_max(batch->rpc) ? (size_t)operation->read->length : 0;
+    size_t read_bytes = is_read && (uint32_t)operation->read->length <= range_transfer_bytes_max(batch->rpc)
+                            ? (size_t)operation->read->length
+                            : 0;
     const char *problem = check_operation(operation);
     if (problem)
         store_error(slot, MCOMP_INVALID_ARGUMENT, problem, true);
     else if (rpc_is_cancelled(batch->rpc))
         store_error(slot, MCOMP_CANCELLED, "the call was cancelled", true);
     else if (rpc_time_left_ms(batch->rpc) <= 1)
-        store_error(slot, MCOMP_DEADLINE_EXCEEDED, "the deadline passed while earlier operations ran: repeat this one in another call", true);
+        store_error(slot, MCOMP_DEADLINE_EXCEEDED,
+                    "the deadline passed while earlier operations ran: repeat this one in another call", true);
     else if ((problem = grow_slot(slot, read_bytes + RESULT_OVERHEAD_BYTES))) /* do not read what cannot be returned */
         store_error(slot, MCOMP_RESOURCE_EXHAUSTED, problem, true);
     else if (!start_nested(slot, operation))
-        store_error(slot, MCOMP_RESOURCE_EXHAUSTED, "the gateway has no memory for this operation now: repeat it in another call", true);
+        store_error(slot, MCOMP_RESOURCE_EXHAUSTED,
+                    "the gateway has no memory for this operation now: repeat it in another call", true);
     else
         batch->in_flight++;
 }
@@ -215,7 +231,8 @@ void handle_batch(struct rpc *rpc, const ProtobufCMessage *message)
     const Mcomp__Api__V1__BatchRequest *request = (const Mcomp__Api__V1__BatchRequest *)message;
     size_t count = request->n_operations;
     if (count > OPERATIONS_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "the batch has %zu operations: send at most %u in one call", count, OPERATIONS_MAX);
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "the batch has %zu operations: send at most %u in one call", count,
+                 OPERATIONS_MAX);
         return;
     }
     struct batch *batch = rpc_alloc(rpc, sizeof *batch);
@@ -225,7 +242,8 @@ void handle_batch(struct rpc *rpc, const ProtobufCMessage *message)
         rpc_fail_no_memory(rpc);
         return;
     }
-    *batch = (struct batch){.rpc = rpc, .request = request, .slots = slots, .results = results, .reserved_bytes = count * SLOT_BYTES};
+    *batch = (struct batch){
+        .rpc = rpc, .request = request, .slots = slots, .results = results, .reserved_bytes = count * SLOT_BYTES};
     for (struct slot *slot = slots; slot < slots + count; slot++) {
         slot->batch = batch;
         slot->buffer = slot->inline_buffer;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Read, Write and GetGrid.
  *
- *  A read that fits one request to one node is atomic by itself. Other reads are transactions, and so are all writes, since libmcomp can resend a transaction
- *  without applying it twice. */
+ *  A read that fits one request to one node is atomic by itself. Other reads are transactions, and so are all writes,
+ *  since libmcomp can resend a transaction without applying it twice. */
 #include <string.h>
 
 #include "api.pb-c.h"
@@ -40,7 +40,8 @@ static void on_committed(void *arg, const struct mcomp_completion *completion)
     else if (completion->status == MCOMP_ABORTED && outcome == MCOMP_TXN_NOT_DONE && transfer->range.region)
         range_resolve(transfer->rpc, &transfer->range, start_transfer, transfer);
     else
-        rpc_fail_with(transfer->rpc, completion->error, transfer->is_write && outcome == MCOMP_TXN_UNKNOWN ? MCOMP_MAYBE : MCOMP_NOT_DONE);
+        rpc_fail_with(transfer->rpc, completion->error,
+                      transfer->is_write && outcome == MCOMP_TXN_UNKNOWN ? MCOMP_MAYBE : MCOMP_NOT_DONE);
 }
 
 static enum mcomp_status submit_transaction(struct transfer *transfer, struct mcomp_error *error)
@@ -59,12 +60,14 @@ static enum mcomp_status submit_transaction(struct transfer *transfer, struct mc
                                 : mcomp_txn_read(transfer->txn, range->address, transfer->data, range->length, error);
     if (status != MCOMP_OK)
         return status;
-    return mcomp_queue_txn(rpc_queue(transfer->rpc), transfer->txn, rpc_time_left_ms(transfer->rpc), on_committed, transfer, error);
+    return mcomp_queue_txn(rpc_queue(transfer->rpc), transfer->txn, rpc_time_left_ms(transfer->rpc), on_committed,
+                           transfer, error);
 }
 
 /* ---- as a single read ---- */
 
-/** Returns true if one request can read the range. A node may have a smaller max_message than the gateway, which is known only once it is connected. */
+/** Returns true if one request can read the range. A node may have a smaller max_message than the gateway, which is
+ *  known only once it is connected. */
 static bool fits_one_request(const struct transfer *transfer)
 {
     const struct mcomp_queue *queue = rpc_queue(transfer->rpc);
@@ -94,7 +97,8 @@ static enum mcomp_status submit_read(struct transfer *transfer, struct mcomp_err
     struct mcomp_queue *queue = rpc_queue(transfer->rpc);
     uint32_t timeout_ms = rpc_time_left_ms(transfer->rpc);
     if (range->region)
-        return mcomp_queue_region_read(queue, range->region->region, range->offset, transfer->data, range->length, timeout_ms, on_read, transfer, error);
+        return mcomp_queue_region_read(queue, range->region->region, range->offset, transfer->data, range->length,
+                                       timeout_ms, on_read, transfer, error);
     return mcomp_queue_read(queue, range->address, transfer->data, range->length, timeout_ms, on_read, transfer, error);
 }
 
@@ -143,7 +147,8 @@ void handle_read(struct rpc *rpc, const ProtobufCMessage *message)
 void handle_write(struct rpc *rpc, const ProtobufCMessage *message)
 {
     const Mcomp__Api__V1__WriteRequest *request = (const Mcomp__Api__V1__WriteRequest *)message;
-    run_transfer((struct transfer){.rpc = rpc, .range = RANGE_OF(request, request->data.len), .is_write = true, .data = request->data.data});
+    run_transfer((struct transfer){
+        .rpc = rpc, .range = RANGE_OF(request, request->data.len), .is_write = true, .data = request->data.data});
 }
 
 static ProtobufCBinaryData string_field(const char *text)

@@ -4,7 +4,8 @@
 #include "core/structures/dict_long.h"
 #include "mcomp.pb-c.h"
 
-#define VALUE_RESPONSE_BYTES (DICT_LONG_BYTES_MAX + 2 * DICT_KEY_BYTES_MAX) /* a response with the longest value and key */
+/* a response with the longest value and key */
+#define VALUE_RESPONSE_BYTES (DICT_LONG_BYTES_MAX + 2 * DICT_KEY_BYTES_MAX)
 #define WAITING_VALUE_BYTES_MAX 16384u
 #define PAUSE_MS_MAX 64u
 
@@ -21,17 +22,21 @@ static void finish_refused(struct change_call *call, const struct dict_completio
         break;
     case MCOMP__V1__REFUSAL__REFUSAL_TYPE:
         if (step->kind == WIRE_STEP_ALLOW || step->kind == WIRE_STEP_ALLOW_STRICT)
-            rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION, "the key holds a value that is not a rate limiter: use another key, or delete it");
-        else
             rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION,
-                     "the key holds a rate limiter, or another value that is not %s: use another key or type of delta, or replace the value with Put",
-                     step->value.type == WIRE_VALUE_REAL ? "a real" : "an integer");
+                     "the key holds a value that is not a rate limiter: use another key, or delete it");
+        else
+            rpc_fail(
+                call->rpc, MCOMP_FAILED_PRECONDITION,
+                "the key holds a rate limiter, or another value that is not %s: use another key or type of delta, or replace the value with Put",
+                step->value.type == WIRE_VALUE_REAL ? "a real" : "an integer");
         break;
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
-        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the sum does not fit into 64 bits: use a smaller delta, or replace the value with Put");
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE,
+                 "the sum does not fit into 64 bits: use a smaller delta, or replace the value with Put");
         break;
     default:
-        rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION, "the node with the data refused the change for the unknown reason %d: upgrade all servers",
+        rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION,
+                 "the node with the data refused the change for the unknown reason %d: upgrade all servers",
                  completion->refusal);
     }
 }
@@ -47,7 +52,8 @@ static void on_change_done(void *arg, const struct dict_completion *completion)
     } else if (completion->refusal) {
         finish_refused(call, completion);
     } else {
-        rpc_fail_with(call->rpc, completion->error, call->change.step.kind == WIRE_STEP_GET ? MCOMP_NOT_DONE : outcome_of_error(completion->error));
+        rpc_fail_with(call->rpc, completion->error,
+                      call->change.step.kind == WIRE_STEP_GET ? MCOMP_NOT_DONE : outcome_of_error(completion->error));
     }
 }
 
@@ -59,19 +65,22 @@ static void submit_change(void *arg, struct resource *resource)
     call->resource = resource;
     if (!resource)
         call->respond(call);
-    else if (dict_submit(rpc_queue(rpc), change_location(resource), &call->change.step, rpc_time_left_ms(rpc), on_change_done, call, &error) != MCOMP_OK)
+    else if (dict_submit(rpc_queue(rpc), change_location(resource), &call->change.step, rpc_time_left_ms(rpc),
+                         on_change_done, call, &error) != MCOMP_OK)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 
-/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few dozen such reservations fit, but each lasts only
- *  for one round trip, so a call waits for its turn. A large request does not, because it may itself hold the memory that the others are waiting for. */
+/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few dozen such
+ *  reservations fit, but each lasts only for one round trip, so a call waits for its turn. A large request does not,
+ *  because it may itself hold the memory that the others are waiting for. */
 static void reserve_and_submit(struct change_call *call)
 {
     struct rpc *rpc = call->rpc;
     call->pause_ms = call->pause_ms == 0 ? 1 : call->pause_ms < PAUSE_MS_MAX ? 2 * call->pause_ms : PAUSE_MS_MAX;
     if (rpc_reserve_response(rpc, VALUE_RESPONSE_BYTES)) {
         submit_change(call, call->resource);
-    } else if (call->change.step.value.bytes > WAITING_VALUE_BYTES_MAX || rpc_time_left_ms(rpc) <= call->pause_ms || rpc_is_interrupted(rpc)) {
+    } else if (call->change.step.value.bytes > WAITING_VALUE_BYTES_MAX || rpc_time_left_ms(rpc) <= call->pause_ms ||
+               rpc_is_interrupted(rpc)) {
         rpc_fail_no_memory(rpc);
     } else {
         ev_timer_set(&call->retry, call->pause_ms / 1000.0, 0);

@@ -7,7 +7,8 @@
 
 struct change_call;
 
-/** Finishes the call with its response. change.result is all zero if a condition has failed, or if the resource does not exist. */
+/** Finishes the call with its response. change.result is all zero if a condition has failed, or if the resource does
+ *  not exist. */
 typedef void change_responder(const struct change_call *call);
 
 struct change_call {

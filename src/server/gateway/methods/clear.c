@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The method Clear. It clears the parts of a dictionary in the order of their hash ranges, so it misses no keys when a part is split or migrates. */
+/** The method Clear. It clears the parts of a dictionary in the order of their hash ranges, so it misses no keys when a
+ *  part is split or migrates. */
 #include "api.pb-c.h"
 #include "client/structures/open.h"
 #include "server/gateway/methods/methods.h"
@@ -47,7 +48,8 @@ static void clear_next_part(void *arg, struct resource *resource)
     call->resource = resource;
     call->part = location_find_part(&resource->dict->location, call->next_hash);
     struct wire_step step = {.kind = WIRE_STEP_CLEAR, .part = call->part.part};
-    if (dict_submit(rpc_queue(call->rpc), &resource->dict->location, &step, rpc_time_left_ms(call->rpc), on_part_cleared, call, &error) != MCOMP_OK)
+    if (dict_submit(rpc_queue(call->rpc), &resource->dict->location, &step, rpc_time_left_ms(call->rpc),
+                    on_part_cleared, call, &error) != MCOMP_OK)
         rpc_fail_with(call->rpc, &error, MCOMP_NOT_DONE);
 }
 

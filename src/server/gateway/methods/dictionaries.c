@@ -42,7 +42,10 @@ void handle_get(struct rpc *rpc, const ProtobufCMessage *message)
     if (!call)
         return;
     call->omit_value = request->omit_value;
-    change_call_run(call, change_from_key(&call->change, WIRE_STEP_GET, request->dictionary, request->key, request->binary_key, &err), &err);
+    change_call_run(
+        call,
+        change_from_key(&call->change, WIRE_STEP_GET, request->dictionary, request->key, request->binary_key, &err),
+        &err);
 }
 
 static void respond_to_set_ttl(const struct change_call *call)
@@ -61,8 +64,10 @@ void handle_set_ttl(struct rpc *rpc, const ProtobufCMessage *message)
     if (!call)
         return;
     call->omit_value = request->omit_value;
-    enum mcomp_status status = change_from_key(&call->change, WIRE_STEP_RENEW, request->dictionary, request->key, request->binary_key, &err);
-    change_call_run(call, status == MCOMP_OK ? change_set_ttl(&call->change, "ttl_ms", request->ttl_ms, &err) : status, &err);
+    enum mcomp_status status =
+        change_from_key(&call->change, WIRE_STEP_RENEW, request->dictionary, request->key, request->binary_key, &err);
+    change_call_run(call, status == MCOMP_OK ? change_set_ttl(&call->change, "ttl_ms", request->ttl_ms, &err) : status,
+                    &err);
 }
 
 /* ---- Put, Delete and Increment ---- */

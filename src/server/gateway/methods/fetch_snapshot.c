@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** FetchSnapshot.
  *
- *  A fetch alternates between two threads. A step on a fetch thread pulls about one response's worth of the file into a buffer. The loop then sends that, and
- *  starts the next step, which overlaps with the transmission. No further step starts until the connection has taken the response. So a caller that stops
- *  reading holds a few MiB, and no thread. */
+ *  A fetch alternates between two threads. A step on a fetch thread pulls about one response's worth of the file into a
+ *  buffer. The loop then sends that, and starts the next step, which overlaps with the transmission. No further step
+ *  starts until the connection has taken the response. So a caller that stops reading holds a few MiB, and no
+ *  thread. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +19,8 @@
 #define FETCHES_PER_USER 8u
 #define RESPONSE_DATA_BYTES (1u << 20)
 #define FETCH_MEMORY_BYTES (3u << 20) /* the buffer, and a connection's last batch of chunks */
-#define STEP_NS UINT64_C(1000000000)  /* a step starts no further request after this time, so that the stream is never silent for long */
+/* a step starts no further request after this time, so that the stream is never silent for long */
+#define STEP_NS UINT64_C(1000000000)
 #define RETRY_NS UINT64_C(5000000000) /* how long to keep looking for a copy after all have failed */
 #define RETRY_PAUSE_MS 200
 
@@ -31,9 +33,9 @@ struct fetch {
     struct download download;
     struct snapshot_ranges whole_grid;
     Mcomp__Api__V1__Snapshot snapshot;
-    uint64_t offset;     /* from the request */
-    uint64_t to_skip;    /* bytes of the file that the caller has, and the writer has yet to produce */
-    uint8_t *buffer;     /* owned; the next bytes to send */
+    uint64_t offset;  /* from the request */
+    uint64_t to_skip; /* bytes of the file that the caller has, and the writer has yet to produce */
+    uint8_t *buffer;  /* owned; the next bytes to send */
     size_t used, capacity;
     uint64_t give_up_ns; /* while no copy can be read: when to stop looking for one. Otherwise 0 */
     bool is_complete;    /* the writer has produced the whole file */
@@ -90,12 +92,14 @@ static enum mcomp_status start_file(struct fetch *fetch, struct err *err)
     while (!download_node_header(download, download->source))
         download->source = (download->source + 1) % fetch->call.config.nodes;
     const Mcomp__Snapshot__V1__Header *header = download_node_header(download, download->source);
-    uint64_t bytes = listing_file_bytes(&download->node[download->source].exchange, download->name, download->timeout_ns);
+    uint64_t bytes =
+        listing_file_bytes(&download->node[download->source].exchange, download->name, download->timeout_ns);
     fetch->snapshot = snapshot_to_message(download->name, header, bytes);
     return snapshot_writer_open_stream(&download->writer, header, buffer_output, fetch, err);
 }
 
-/** Pulls the next chunks. After a failure, it first looks for copies again: a process may have restarted, or a node may have received a copy since. */
+/** Pulls the next chunks. After a failure, it first looks for copies again: a process may have restarted, or a node may
+ *  have received a copy since. */
 static enum mcomp_status pull_chunks(struct fetch *fetch, struct err *err)
 {
     struct download *download = &fetch->download;
@@ -107,7 +111,8 @@ static enum mcomp_status pull_chunks(struct fetch *fetch, struct err *err)
     return status == MCOMP_OK ? download_from_any_copy(download, &fetch->is_complete, err) : status;
 }
 
-/** Returns true, possibly after a pause, if the next step should try again. Any error gets one more attempt, and transient ones get RETRY_NS. */
+/** Returns true, possibly after a pause, if the next step should try again. Any error gets one more attempt, and
+ *  transient ones get RETRY_NS. */
 static bool prepare_retry(struct fetch *fetch, enum mcomp_status status)
 {
     if (fetch->download.failed || status == MCOMP_CANCELLED)
@@ -117,7 +122,8 @@ static bool prepare_retry(struct fetch *fetch, enum mcomp_status status)
         fetch->give_up_ns = clock_mono_ns() + RETRY_NS;
         return true;
     }
-    bool is_transient = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED;
+    bool is_transient =
+        status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED;
     return is_transient && clock_mono_ns() < fetch->give_up_ns && exchange_pause(&fetch->call.proxy, RETRY_PAUSE_MS);
 }
 
@@ -126,15 +132,19 @@ static enum mcomp_status end_file(struct fetch *fetch, struct err *err)
     enum mcomp_status status = snapshot_writer_end_stream(fetch->download.writer, err);
     if (status != MCOMP_OK || fetch->to_skip == 0)
         return status;
-    return err_set(err, MCOMP_OUT_OF_RANGE, "offset is %" PRIu64 ", but %s has only %" PRIu64 " bytes: pass the number of bytes already received",
+    return err_set(err, MCOMP_OUT_OF_RANGE,
+                   "offset is %" PRIu64 ", but %s has only %" PRIu64
+                   " bytes: pass the number of bytes already received",
                    fetch->offset, fetch->download.name, snapshot_writer_bytes(fetch->download.writer));
 }
 
-/** Produces enough bytes to fill a response. Skipped bytes count, so that a resumed fetch sends an empty response for each MiB. */
+/** Produces enough bytes to fill a response. Skipped bytes count, so that a resumed fetch sends an empty response for
+ *  each MiB. */
 static enum mcomp_status continue_file(struct fetch *fetch, struct err *err)
 {
     const struct snapshot_writer *writer = fetch->download.writer;
-    uint64_t end = snapshot_writer_bytes(writer) + RESPONSE_DATA_BYTES - fetch->used, end_ns = clock_mono_ns() + STEP_NS;
+    uint64_t end = snapshot_writer_bytes(writer) + RESPONSE_DATA_BYTES - fetch->used,
+             end_ns = clock_mono_ns() + STEP_NS;
     do {
         enum mcomp_status status = pull_chunks(fetch, err);
         if (status != MCOMP_OK)
@@ -180,7 +190,8 @@ static void fail_fetch(struct fetch *fetch)
     struct err *err = &fetch->err;
     const char *name = fetch->download.name;
     if (err->code == MCOMP_NOT_FOUND && fetch->has_responded)
-        err_set(err, err->code, "%s was deleted during the fetch: fetch a newer snapshot, or raise snapshot.keep in mcomp.cfg", name);
+        err_set(err, err->code,
+                "%s was deleted during the fetch: fetch a newer snapshot, or raise snapshot.keep in mcomp.cfg", name);
     else if (err->code == MCOMP_NOT_FOUND && name[0])
         err_set(err, err->code, "no node has the snapshot %s: ListSnapshots shows those that exist", name);
     else if (err->code == MCOMP_NOT_FOUND)
@@ -244,16 +255,19 @@ static bool copy_name(char name[SNAPSHOT_NAME_BYTES], ProtobufCBinaryData field,
 
 void handle_fetch_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
 {
-    static const struct snapshot_method method = {.name = "FetchSnapshot", .calls_per_user = FETCHES_PER_USER, .stop = advance, .cleanup = free_fetch};
+    static const struct snapshot_method method = {
+        .name = "FetchSnapshot", .calls_per_user = FETCHES_PER_USER, .stop = advance, .cleanup = free_fetch};
     const Mcomp__Api__V1__FetchSnapshotRequest *request = (const void *)message;
     char name[SNAPSHOT_NAME_BYTES];
     if (!copy_name(name, request->name, rpc_config(rpc)->grid)) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "name is not that of a snapshot of the grid %s: pass one from ListSnapshots, or none for the newest",
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
+                 "name is not that of a snapshot of the grid %s: pass one from ListSnapshots, or none for the newest",
                  rpc_config(rpc)->grid);
         return;
     }
     if (request->offset && !name[0]) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "offset requires name, because the newest snapshot can change: pass the name from the first response");
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
+                 "offset requires name, because the newest snapshot can change: pass the name from the first response");
         return;
     }
     struct fetch *fetch = snapshot_call_create(rpc, &method, sizeof *fetch);
@@ -264,8 +278,11 @@ void handle_fetch_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
         return;
     }
     snapshot_ranges_add(&fetch->whole_grid, 0, UINT64_MAX);
-    fetch->download = (struct download){.config = &fetch->call.config, .proxy = &fetch->call.proxy, .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS,
-                                        .ranges = &fetch->whole_grid, .warn = log_warning};
+    fetch->download = (struct download){.config = &fetch->call.config,
+                                        .proxy = &fetch->call.proxy,
+                                        .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS,
+                                        .ranges = &fetch->whole_grid,
+                                        .warn = log_warning};
     memcpy(fetch->download.name, name, strlen(name) + 1);
     fetch->offset = fetch->to_skip = (uint64_t)request->offset;
     start_step(fetch);

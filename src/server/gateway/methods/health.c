@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The standard health service. It reports on this gateway alone, so that one failed node does not take all gateways out of a load balancer. */
+/** The standard health service. It reports on this gateway alone, so that one failed node does not take all gateways
+ *  out of a load balancer. */
 #include <string.h>
 
 #include "health.pb-c.h"
@@ -11,13 +12,16 @@
 static bool is_known_service(const ProtobufCMessage *request)
 {
     ProtobufCBinaryData service = ((const Grpc__Health__V1__HealthCheckRequest *)request)->service;
-    return service.len == 0 || (service.len == strlen(GRID_SERVICE) && memcmp(service.data, GRID_SERVICE, service.len) == 0);
+    return service.len == 0 ||
+           (service.len == strlen(GRID_SERVICE) && memcmp(service.data, GRID_SERVICE, service.len) == 0);
 }
 
 static Grpc__Health__V1__HealthCheckResponse describe_health(const struct rpc *rpc, bool is_known)
 {
     Grpc__Health__V1__HealthCheckResponse response = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
-    response.status = !is_known ? STATUS(SERVICE_UNKNOWN) : rpc_is_shutting_down(rpc) ? STATUS(NOT_SERVING) : STATUS(SERVING);
+    response.status = !is_known                   ? STATUS(SERVICE_UNKNOWN)
+                      : rpc_is_shutting_down(rpc) ? STATUS(NOT_SERVING)
+                                                  : STATUS(SERVING);
     return response;
 }
 

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The methods AppendLog and ReadLog.
  *
- *  ReadLog first reads without waiting. Once that has found no entries, an empty response is true, so the call may give it whenever its wait ends, is
- *  interrupted, or loses the log's node. The caller's next call then reports a node that is still down.
+ *  ReadLog first reads without waiting. Once that has found no entries, an empty response is true, so the call may give
+ *  it whenever its wait ends, is interrupted, or loses the log's node. The caller's next call then reports a node that
+ *  is still down.
  *
- *  A reader never creates a log: a mistyped name would take a sixteenth of a node, and readers would bring back a log that was dropped. It looks the name up
- *  again at intervals instead.
+ *  A reader never creates a log: a mistyped name would take a sixteenth of a node, and readers would bring back a log
+ *  that was dropped. It looks the name up again at intervals instead.
  *
- *  A read token has the number and the time of the reader's last entry. The node compares that time, and so notices if the number has been used again. */
+ *  A read token has the number and the time of the reader's last entry. The node compares that time, and so notices if
+ *  the number has been used again. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +22,8 @@
 #include "server/gateway/methods/values.h"
 #include "server/gateway/token.h"
 
-#define REQUEST_WAIT_MS 1000u /* An abandoned request stays at its node this long, and counts against the limits of the user's connection. */
+/* An abandoned request stays at its node this long, and counts against the limits of the user's connection. */
+#define REQUEST_WAIT_MS 1000u
 #define LOOKUP_PAUSE_MS_MIN 20u
 #define LOOKUP_PAUSE_MS_MAX 640u
 
@@ -72,12 +75,14 @@ static bool parse_position(struct read_call *call)
     if (request->read_token.len == 0)
         return true;
     if (request->after != 0) {
-        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "after and read_token are both set: set only read_token once you have one");
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT,
+                 "after and read_token are both set: set only read_token once you have one");
         return false;
     }
     if (!token_parse(&token, TOKEN_LOG, request->read_token) || name.len == 0 ||
         !resource_names_are_equal((ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name}, name)) {
-        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "read_token is not from a ReadLog of this log: pass it unchanged, or leave it empty to start over");
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT,
+                 "read_token is not from a ReadLog of this log: pass it unchanged, or leave it empty to start over");
         return false;
     }
     call->after = (struct log_position){token.numbers[POSITION_NUMBER], token.numbers[POSITION_TIME_MS]};
@@ -87,9 +92,11 @@ static bool parse_position(struct read_call *call)
 /** Sends the response, with a token for continuing after `last`. */
 static void respond(const struct read_call *call, Mcomp__Api__V1__ReadLogResponse response, struct log_position last)
 {
-    struct token token = {.kind = TOKEN_LOG, .numbers = {[POSITION_NUMBER] = last.number, [POSITION_TIME_MS] = last.time_ms}};
+    struct token token = {.kind = TOKEN_LOG,
+                          .numbers = {[POSITION_NUMBER] = last.number, [POSITION_TIME_MS] = last.time_ms}};
     char text[TOKEN_TEXT_BYTES];
-    memcpy(token.name, call->request->log.data, call->request->log.len); /* It has been looked up, so it is short enough. */
+    /* It has been looked up, so it is short enough. */
+    memcpy(token.name, call->request->log.data, call->request->log.len);
     response.read_token = token_format(&token, text);
     rpc_respond(call->rpc, &response.base);
 }
@@ -152,7 +159,8 @@ static void on_page(void *arg, const struct mcomp_completion *completion)
         respond_with_page(call, page);
     } else {
         if (!call->is_waiting && call->after.time_ms == 0)
-            call->after.time_ms = page->after_time_ms; /* With it, the node notices if the log is replaced from now on. */
+            /* With it, the node notices if the log is replaced from now on. */
+            call->after.time_ms = page->after_time_ms;
         call->is_waiting = true;
         request_entries(call, call->resource);
     }
@@ -172,7 +180,9 @@ static void handle_missing_log(struct read_call *call)
 {
     uint64_t pause_ms = earlier(call->lookup_pause_ms, wait_left_ms(call));
     if (call->after.number > 0) {
-        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE, "the log does not exist, so it has no entry %" PRIu64 ": if it was dropped, read it again from the start",
+        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE,
+                 "the log does not exist, so it has no entry %" PRIu64
+                 ": if it was dropped, read it again from the start",
                  call->after.number);
     } else if (pause_ms == 0) {
         respond_empty(call);
@@ -198,8 +208,10 @@ static void request_entries(void *arg, struct resource *resource)
         respond_empty(call);
         return;
     }
-    log_query_init(&call->read, call->after, (uint32_t)call->request->max_entries, call->is_waiting ? (uint32_t)earlier(timeout_ms, REQUEST_WAIT_MS) : 0);
-    if (structure_query_submit(rpc_queue(rpc), log_structure(resource->log), &call->read.query, &call->storage, timeout_ms, on_page, call, &error) != MCOMP_OK)
+    log_query_init(&call->read, call->after, (uint32_t)call->request->max_entries,
+                   call->is_waiting ? (uint32_t)earlier(timeout_ms, REQUEST_WAIT_MS) : 0);
+    if (structure_query_submit(rpc_queue(rpc), log_structure(resource->log), &call->read.query, &call->storage,
+                               timeout_ms, on_page, call, &error) != MCOMP_OK)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 

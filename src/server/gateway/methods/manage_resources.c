@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** CreateResource, DescribeResource and DropResource. They are rare, so they bypass the cache of resources, and make blocking calls on a worker thread. */
+/** CreateResource, DescribeResource and DropResource. They are rare, so they bypass the cache of resources, and make
+ *  blocking calls on a worker thread. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,7 +40,8 @@ static const struct {
     [RESOURCE_LOG] = {"log", REGION_LOG_PREFIX, LOCATION_LOG},
 };
 
-/** Returns NULL if it has failed the call. `field` is the position of the kind in its oneof, from 1; all three methods list the kinds in the same order. */
+/** Returns NULL if it has failed the call. `field` is the position of the kind in its oneof, from 1; all three methods
+ *  list the kinds in the same order. */
 static struct operation_state *begin_operation(struct rpc *rpc, int field, ProtobufCBinaryData name)
 {
     struct operation_state *state = rpc_alloc(rpc, sizeof *state);
@@ -49,7 +51,8 @@ static struct operation_state *begin_operation(struct rpc *rpc, int field, Proto
         return NULL;
     }
     if (field < 1) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "the kind of resource is required: set one of region, dictionary, queue and log");
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
+                 "the kind of resource is required: set one of region, dictionary, queue and log");
         return NULL;
     }
     state->rpc = rpc;
@@ -71,10 +74,12 @@ static void fail_operation(struct operation_state *state)
 
 /* ---- on a worker thread ---- */
 
-static enum mcomp_status find_region(const struct operation_state *state, struct mcomp_region_info *info, struct mcomp_error *error)
+static enum mcomp_status find_region(const struct operation_state *state, struct mcomp_region_info *info,
+                                     struct mcomp_error *error)
 {
     struct mcomp_region *region;
-    enum mcomp_status status = mcomp_region_open(rpc_grid(state->rpc), state->region_name, &region, rpc_time_left_ms(state->rpc), error);
+    enum mcomp_status status =
+        mcomp_region_open(rpc_grid(state->rpc), state->region_name, &region, rpc_time_left_ms(state->rpc), error);
     *info = (struct mcomp_region_info){0};
     if (status == MCOMP_OK) {
         *info = *mcomp_region_info(region);
@@ -83,8 +88,8 @@ static enum mcomp_status find_region(const struct operation_state *state, struct
     return status;
 }
 
-/** Returns the outcome of a change that has failed, given the region as it was before. Creating and dropping take several steps, and libmcomp reports the
- *  outcome only of the last. */
+/** Returns the outcome of a change that has failed, given the region as it was before. Creating and dropping take
+ *  several steps, and libmcomp reports the outcome only of the last. */
 static enum mcomp_outcome find_outcome(const struct operation_state *state)
 {
     struct mcomp_region_info now;
@@ -93,10 +98,12 @@ static enum mcomp_outcome find_outcome(const struct operation_state *state)
     for (uint32_t i = 0; i < state->error.span_count; i++)
         if (state->error.spans[i].outcome == MCOMP_MAYBE)
             return MCOMP_MAYBE;
-    if (state->create && state->status == MCOMP_RESOURCE_EXHAUSTED) /* at most the first parts of a dictionary remain, and repeating the call completes it */
+    /* at most the first parts of a dictionary remain, and repeating the call completes it */
+    if (state->create && state->status == MCOMP_RESOURCE_EXHAUSTED)
         return MCOMP_NOT_DONE;
     enum mcomp_status status = find_region(state, &now, NULL);
-    return (status == MCOMP_OK || status == MCOMP_NOT_FOUND) && now.id == state->region.id ? MCOMP_NOT_DONE : MCOMP_MAYBE;
+    return (status == MCOMP_OK || status == MCOMP_NOT_FOUND) && now.id == state->region.id ? MCOMP_NOT_DONE
+                                                                                           : MCOMP_MAYBE;
 }
 
 static enum mcomp_status count_structure(struct operation_state *state, struct mcomp_dict *handle)
@@ -115,7 +122,8 @@ static enum mcomp_status count_structure(struct operation_state *state, struct m
     return MCOMP_OK;
 }
 
-/** Opens a dictionary, queue or log with the options in *handle, and closes it again. DescribeResource reads its counts in between. */
+/** Opens a dictionary, queue or log with the options in *handle, and closes it again. DescribeResource reads its counts
+ *  in between. */
 static enum mcomp_status visit_structure(struct operation_state *state, struct mcomp_dict *handle)
 {
     handle->grid = rpc_grid(state->rpc);
@@ -137,14 +145,17 @@ static enum mcomp_status create_region(struct operation_state *state)
     if (request->element_type.len)
         memcpy(type, request->element_type.data, request->element_type.len);
     const struct mcomp_region_options options = {.or_open = 1,
-                                                 .on_node = request->placement_case == MCOMP__API__V1__REGION_OPTIONS__PLACEMENT_NODE,
+                                                 .on_node = request->placement_case ==
+                                                            MCOMP__API__V1__REGION_OPTIONS__PLACEMENT_NODE,
                                                  .node = (uint32_t)request->node,
                                                  .type = type[0] ? type : NULL,
                                                  .shape = (const uint64_t *)request->shape,
                                                  .dimensions = (uint32_t)request->n_shape};
-    enum mcomp_status status = mcomp_region_create(rpc_grid(state->rpc), state->name, (uint64_t)state->create->size_bytes, &options, NULL,
-                                                   rpc_time_left_ms(state->rpc), &state->error);
-    return status == MCOMP_FAILED_PRECONDITION && find_region(state, &existing, NULL) == MCOMP_OK ? MCOMP_ALREADY_EXISTS : status;
+    enum mcomp_status status =
+        mcomp_region_create(rpc_grid(state->rpc), state->name, (uint64_t)state->create->size_bytes, &options, NULL,
+                            rpc_time_left_ms(state->rpc), &state->error);
+    return status == MCOMP_FAILED_PRECONDITION && find_region(state, &existing, NULL) == MCOMP_OK ? MCOMP_ALREADY_EXISTS
+                                                                                                  : status;
 }
 
 static enum mcomp_status create_structure(struct operation_state *state)
@@ -160,7 +171,8 @@ static enum mcomp_status create_structure(struct operation_state *state)
         return status;
     const struct mcomp_error first_error = state->error;
     if (visit_structure(state, &(struct mcomp_dict){.cache = !is_cache, .must_exist = true}) == MCOMP_OK)
-        return error_set(&state->error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE, "%s exists, and is %s: drop it first, or choose another name", state->name,
+        return error_set(&state->error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE,
+                         "%s exists, and is %s: drop it first, or choose another name", state->name,
                          is_cache ? "not a cache" : "a cache");
     state->error = first_error;
     return status;
@@ -195,7 +207,8 @@ static enum mcomp_status check_region_options(const Mcomp__Api__V1__RegionOption
     if (!type.len != !options->n_shape)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "an array needs both element_type and shape: set both, or neither");
     if (options->n_shape > MCOMP_REGION_DIMENSIONS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "shape has %zu dimensions: use at most %u", options->n_shape, MCOMP_REGION_DIMENSIONS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "shape has %zu dimensions: use at most %u", options->n_shape,
+                       MCOMP_REGION_DIMENSIONS_MAX);
     return MCOMP_OK;
 }
 
@@ -204,17 +217,20 @@ static enum mcomp_status check_options(const struct operation_state *state, stru
     const Mcomp__Api__V1__CreateResourceRequest *request = state->create;
     if (state->kind == RESOURCE_REGION && resource_check_unreserved(state->name, err) != MCOMP_OK)
         return err->code;
-    if (state->kind == RESOURCE_REGION && request->size_bytes == 0 && !request->region->element_type.len && !request->region->n_shape)
+    if (state->kind == RESOURCE_REGION && request->size_bytes == 0 && !request->region->element_type.len &&
+        !request->region->n_shape)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "size_bytes is required for a region that is not an array");
     if (state->kind == RESOURCE_QUEUE && request->queue->max_attempts > ATTEMPTS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "max_attempts is %" PRId32 ": use at most %d", request->queue->max_attempts, ATTEMPTS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "max_attempts is %" PRId32 ": use at most %d",
+                       request->queue->max_attempts, ATTEMPTS_MAX);
     return state->kind == RESOURCE_REGION ? check_region_options(request->region, err) : MCOMP_OK;
 }
 
 void handle_create_resource(struct rpc *rpc, const ProtobufCMessage *message)
 {
     const Mcomp__Api__V1__CreateResourceRequest *request = (const Mcomp__Api__V1__CreateResourceRequest *)message;
-    struct operation_state *state = begin_operation(rpc, (int)request->kind_case - MCOMP__API__V1__CREATE_RESOURCE_REQUEST__KIND_REGION + 1, request->name);
+    struct operation_state *state = begin_operation(
+        rpc, (int)request->kind_case - MCOMP__API__V1__CREATE_RESOURCE_REQUEST__KIND_REGION + 1, request->name);
     struct err err;
     if (!state)
         return;
@@ -287,7 +303,8 @@ static void on_described(void *arg)
     if (state->status == MCOMP_OK)
         respond_with_description(state);
     else if (state->status == MCOMP_NOT_FOUND)
-        rpc_fail(state->rpc, MCOMP_NOT_FOUND, "there is no %s %s: check the name, or create it with CreateResource", kinds[state->kind].noun, state->name);
+        rpc_fail(state->rpc, MCOMP_NOT_FOUND, "there is no %s %s: check the name, or create it with CreateResource",
+                 kinds[state->kind].noun, state->name);
     else
         fail_operation(state);
 }
@@ -295,18 +312,20 @@ static void on_described(void *arg)
 void handle_describe_resource(struct rpc *rpc, const ProtobufCMessage *message)
 {
     const Mcomp__Api__V1__DescribeResourceRequest *request = (const Mcomp__Api__V1__DescribeResourceRequest *)message;
-    struct operation_state *state = begin_operation(rpc, (int)request->name_case, request->region); /* all members of the oneof have the same type */
+    /* all members of the oneof have the same type */
+    struct operation_state *state = begin_operation(rpc, (int)request->name_case, request->region);
     if (state)
         rpc_run_blocking(rpc, describe_resource, on_described, state);
 }
 
 /* ---- DropResource ---- */
 
-/** Completes an earlier drop of this name that was interrupted. Until then, other gateways may go on using the resource that they have cached.
- *  Returns NOT_FOUND on success, as the name did not exist. */
+/** Completes an earlier drop of this name that was interrupted. Until then, other gateways may go on using the resource
+ *  that they have cached. Returns NOT_FOUND on success, as the name did not exist. */
 static enum mcomp_status complete_earlier_drop(struct operation_state *state)
 {
-    const struct region_call call = {.grid = rpc_grid(state->rpc), .timeout_ms = rpc_time_left_ms(state->rpc), .error = &state->error};
+    const struct region_call call = {
+        .grid = rpc_grid(state->rpc), .timeout_ms = rpc_time_left_ms(state->rpc), .error = &state->error};
     struct region_directory directory;
     char base_name[MCOMP_REGION_NAME_BYTES];
     enum mcomp_status status = region_load_directory(&call, &directory);
@@ -331,9 +350,11 @@ static void drop_resource(void *arg)
 {
     struct operation_state *state = arg;
     state->status = find_region(state, &state->region, &state->error);
-    if (state->status != MCOMP_OK && state->status != MCOMP_NOT_FOUND) /* without its first part, a dictionary may still have others */
+    /* without its first part, a dictionary may still have others */
+    if (state->status != MCOMP_OK && state->status != MCOMP_NOT_FOUND)
         return;
-    state->status = mcomp_region_drop(rpc_grid(state->rpc), state->region_name, rpc_time_left_ms(state->rpc), &state->error);
+    state->status =
+        mcomp_region_drop(rpc_grid(state->rpc), state->region_name, rpc_time_left_ms(state->rpc), &state->error);
     if (state->status == MCOMP_NOT_FOUND)
         state->status = complete_earlier_drop(state);
     else if (state->status != MCOMP_OK)

@@ -7,11 +7,13 @@
 #include "health.pb-c.h"
 #include "reflection.pb-c.h"
 
-#define GRID(Name, name, flags) {"/mcomp.api.v1.GridService/" #Name, &mcomp__api__v1__##name##_request__descriptor, handle_##name, flags}
+#define GRID(Name, name, flags) \
+    {"/mcomp.api.v1.GridService/" #Name, &mcomp__api__v1__##name##_request__descriptor, handle_##name, flags}
 #define HEALTH (METHOD_READ_ONLY | METHOD_NO_CLIENT | METHOD_FOR_NODES)
-#define REFLECTION(version)                                                                                                              \
-    {"/grpc.reflection." version ".ServerReflection/ServerReflectionInfo", &grpc__reflection__v1__server_reflection_request__descriptor, \
-     handle_reflection, METHOD_READ_ONLY | METHOD_NO_CLIENT | METHOD_REQUEST_STREAM | METHOD_NO_DEFAULT_DEADLINE}
+#define REFLECTION(version)                                                           \
+    {"/grpc.reflection." version ".ServerReflection/ServerReflectionInfo",            \
+     &grpc__reflection__v1__server_reflection_request__descriptor, handle_reflection, \
+     METHOD_READ_ONLY | METHOD_NO_CLIENT | METHOD_REQUEST_STREAM | METHOD_NO_DEFAULT_DEADLINE}
 
 static const struct method methods[] = {
     GRID(Read, read, METHOD_READ_ONLY),
@@ -49,7 +51,8 @@ static const struct method methods[] = {
     GRID(Batch, batch, 0),
 
     {"/grpc.health.v1.Health/Check", &grpc__health__v1__health_check_request__descriptor, handle_health_check, HEALTH},
-    {"/grpc.health.v1.Health/Watch", &grpc__health__v1__health_check_request__descriptor, handle_health_watch, HEALTH | METHOD_NO_DEFAULT_DEADLINE},
+    {"/grpc.health.v1.Health/Watch", &grpc__health__v1__health_check_request__descriptor, handle_health_watch,
+     HEALTH | METHOD_NO_DEFAULT_DEADLINE},
     REFLECTION("v1"),
     REFLECTION("v1alpha"),
 

@@ -10,9 +10,10 @@
 enum method_flags {
     METHOD_NO_DEFAULT_DEADLINE = 1, /* without grpc-timeout, the call may take any time */
     METHOD_READ_ONLY = 2,           /* a failed call has never been applied */
-    METHOD_NO_CLIENT = 4,           /* needs no per-user client, so it must not use rpc_grid(), rpc_queue(), resources or worker threads */
-    METHOD_FOR_NODES = 8,           /* may be called with a node's certificate */
-    METHOD_REQUEST_STREAM = 16,     /* takes a stream of requests; see rpc_on_receive() */
+    /* needs no per-user client, so it must not use rpc_grid(), rpc_queue(), resources or worker threads */
+    METHOD_NO_CLIENT = 4,
+    METHOD_FOR_NODES = 8,       /* may be called with a node's certificate */
+    METHOD_REQUEST_STREAM = 16, /* takes a stream of requests; see rpc_on_receive() */
 };
 
 struct method {
@@ -35,11 +36,12 @@ rpc_handler handle_read, handle_write, handle_get_grid;
 rpc_handler handle_take_snapshot, handle_list_snapshots, handle_fetch_snapshot;
 
 /* dictionaries.c, scan.c, clear.c, rate_limit.c */
-rpc_handler handle_get, handle_put, handle_delete, handle_increment, handle_set_ttl, handle_scan, handle_clear, handle_rate_limit;
+rpc_handler handle_get, handle_put, handle_delete, handle_increment, handle_set_ttl, handle_scan, handle_clear,
+    handle_rate_limit;
 
 /* jobs/ */
-rpc_handler handle_put_job, handle_take_job, handle_renew_job, handle_finish_job, handle_retry_job, handle_get_job, handle_cancel_job, handle_list_jobs,
-    handle_retry_failed_jobs, handle_delete_failed_jobs;
+rpc_handler handle_put_job, handle_take_job, handle_renew_job, handle_finish_job, handle_retry_job, handle_get_job,
+    handle_cancel_job, handle_list_jobs, handle_retry_failed_jobs, handle_delete_failed_jobs;
 
 /* logs.c */
 rpc_handler handle_append_log, handle_read_log;

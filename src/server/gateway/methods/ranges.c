@@ -19,7 +19,9 @@ enum mcomp_status range_check(const struct range *range, const struct rpc *rpc, 
     if (range->base == RANGE_BASE_NONE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the range has no base: set either region or address");
     if (range->length > range_transfer_bytes_max(rpc))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the range has %" PRIu64 " bytes, and one call can transfer at most %" PRIu32 ": use several calls",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the range has %" PRIu64 " bytes, and one call can transfer at most %" PRIu32
+                       ": use several calls",
                        range->length, range_transfer_bytes_max(rpc));
     return MCOMP_OK;
 }
@@ -31,7 +33,8 @@ static void on_region(void *arg, struct resource *resource)
     struct range *range = arg;
     range->region = resource;
     if (!resource) {
-        rpc_fail(range->rpc, MCOMP_NOT_FOUND, "there is no region %.*s: check the name, or create it with CreateResource", (int)range->name.len,
+        rpc_fail(range->rpc, MCOMP_NOT_FOUND,
+                 "there is no region %.*s: check the name, or create it with CreateResource", (int)range->name.len,
                  (const char *)range->name.data);
         return;
     }
@@ -40,7 +43,8 @@ static void on_region(void *arg, struct resource *resource)
     if ((!fits || range->length == 0) && !resource_is_fresh(range->rpc, resource))
         resource_refresh(range->rpc, resource, false, on_region, range);
     else if (!fits)
-        rpc_fail(range->rpc, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes at offset %" PRIu64 " are not within the region %s, which has %" PRIu64 " bytes",
+        rpc_fail(range->rpc, MCOMP_OUT_OF_RANGE,
+                 "%" PRIu64 " bytes at offset %" PRIu64 " are not within the region %s, which has %" PRIu64 " bytes",
                  range->length, range->offset, resource->name, mcomp_region_info(resource->region)->bytes);
     else
         range->ready(range->arg);
@@ -60,7 +64,8 @@ static void on_nodes_refreshed(void *arg, const struct mcomp_completion *complet
     if (completion->status != MCOMP_OK)
         rpc_fail_with(range->rpc, completion->error, MCOMP_NOT_DONE);
     else if (!fits_grid(range))
-        rpc_fail(range->rpc, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes at address %" PRIu64 " are not within the grid, which has %" PRIu64 " bytes",
+        rpc_fail(range->rpc, MCOMP_OUT_OF_RANGE,
+                 "%" PRIu64 " bytes at address %" PRIu64 " are not within the grid, which has %" PRIu64 " bytes",
                  range->length, range->address, mcomp_total_size(rpc_grid(range->rpc)));
     else
         range->ready(range->arg);
@@ -72,7 +77,8 @@ void range_refresh_nodes(struct rpc *rpc, mcomp_callback callback, void *arg)
     struct mcomp_error error;
     if (!query)
         rpc_fail_no_memory(rpc);
-    else if (queue_refresh_nodes(rpc_queue(rpc), rpc_node(rpc), query, rpc_time_left_ms(rpc), callback, arg, &error) != MCOMP_OK)
+    else if (queue_refresh_nodes(rpc_queue(rpc), rpc_node(rpc), query, rpc_time_left_ms(rpc), callback, arg, &error) !=
+             MCOMP_OK)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 

@@ -26,12 +26,13 @@ struct range {
 };
 
 /** Builds a range from a message that has the oneof `base` and the field `offset`. */
-#define RANGE_OF(message, bytes)                                                                                         \
-    ((struct range){.base = (enum range_base)(message)->base_case,                                                       \
-                    .name = (int)(message)->base_case == RANGE_BASE_REGION ? (message)->region : (ProtobufCBinaryData){0}, \
-                    .base_address = (int)(message)->base_case == RANGE_BASE_ADDRESS ? (uint64_t)(message)->address : 0,  \
-                    .offset = (uint64_t)(message)->offset,                                                               \
-                    .length = (uint64_t)(bytes)})
+#define RANGE_OF(message, bytes)                                                                               \
+    ((struct range){                                                                                           \
+        .base = (enum range_base)(message)->base_case,                                                         \
+        .name = (int)(message)->base_case == RANGE_BASE_REGION ? (message)->region : (ProtobufCBinaryData){0}, \
+        .base_address = (int)(message)->base_case == RANGE_BASE_ADDRESS ? (uint64_t)(message)->address : 0,    \
+        .offset = (uint64_t)(message)->offset,                                                                 \
+        .length = (uint64_t)(bytes)})
 
 /** Returns the number of bytes that one call may read, and may write. */
 uint32_t range_transfer_bytes_max(const struct rpc *rpc);
@@ -39,14 +40,16 @@ uint32_t range_transfer_bytes_max(const struct rpc *rpc);
 /** Checks what needs no lookup: that there is a base, and the length. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status range_check(const struct range *range, const struct rpc *rpc, struct err *err);
 
-/** Checks and resolves a range, and calls `ready`, possibly before it returns. On an error it fails the call as resource_open() does. The range must stay valid
- *  until then.
+/** Checks and resolves a range, and calls `ready`, possibly before it returns. On an error it fails the call as
+ *  resource_open() does. The range must stay valid until then.
  *
- *  The region may have been dropped since it was cached, so each request must carry its epochs: see region_guard() and range_guard(). If a node then refuses
- *  with ABORTED and MCOMP_TXN_NOT_DONE, call this again: it looks the region up anew. */
+ *  The region may have been dropped since it was cached, so each request must carry its epochs: see region_guard() and
+ *  range_guard(). If a node then refuses with ABORTED and MCOMP_TXN_NOT_DONE, call this again: it looks the region up
+ *  anew. */
 void range_resolve(struct rpc *rpc, struct range *range, void (*ready)(void *arg), void *arg);
 
-/** Makes the caller's handle learn of added nodes, and calls `callback`. If the query cannot be sent, fails the call instead. */
+/** Makes the caller's handle learn of added nodes, and calls `callback`. If the query cannot be sent, fails the call
+ *  instead. */
 void range_refresh_nodes(struct rpc *rpc, mcomp_callback callback, void *arg);
 
 /** The epochs for a transaction on several regions. Pass `epochs` to region_io_guard(). */
@@ -57,7 +60,8 @@ struct range_guards {
 /** Removes all guards. Call it before the first range_guard() of each attempt. */
 void range_guards_reset(struct range_guards *guards);
 
-/** Makes the nodes of a resolved range refuse the transaction unless its region still exists. Does nothing if its base is an address. */
+/** Makes the nodes of a resolved range refuse the transaction unless its region still exists. Does nothing if its base
+ *  is an address. */
 void range_guard(struct range_guards *guards, const struct range *range);
 
 #endif

@@ -7,11 +7,12 @@
 #include "server/gateway/methods/change_call.h"
 #include "server/gateway/methods/methods.h"
 
-static enum mcomp_status parse_request(struct change *change, const Mcomp__Api__V1__RateLimitRequest *request, struct err *err)
+static enum mcomp_status parse_request(struct change *change, const Mcomp__Api__V1__RateLimitRequest *request,
+                                       struct err *err)
 {
     struct wire_step *step = &change->step;
-    enum mcomp_status status = change_from_key(change, request->strict ? WIRE_STEP_ALLOW_STRICT : WIRE_STEP_ALLOW, request->dictionary, request->key,
-                                               request->binary_key, err);
+    enum mcomp_status status = change_from_key(change, request->strict ? WIRE_STEP_ALLOW_STRICT : WIRE_STEP_ALLOW,
+                                               request->dictionary, request->key, request->binary_key, err);
     if (status != MCOMP_OK)
         return status;
     change->creates = !request->peek;
@@ -21,10 +22,13 @@ static enum mcomp_status parse_request(struct change *change, const Mcomp__Api__
     if (step->limit == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "limit is 0: set it to the number of permits in each period");
     if (step->count > step->limit)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "permits is %" PRIu32 ", which a limit of %" PRIu32 " never allows: take fewer, or raise the limit",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "permits is %" PRIu32 ", which a limit of %" PRIu32
+                       " never allows: take fewer, or raise the limit",
                        step->count, step->limit);
     if (step->period_ms == 0 || step->period_ms > DICT_EXPIRE_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms is %" PRIu64 ": use 1 to %" PRIu64, step->period_ms, DICT_EXPIRE_MS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms is %" PRIu64 ": use 1 to %" PRIu64, step->period_ms,
+                       DICT_EXPIRE_MS_MAX);
     return MCOMP_OK;
 }
 
@@ -69,8 +73,8 @@ static void submit_peek(void *arg, struct resource *resource)
     call->resource = resource;
     if (!resource)
         respond(rpc, (struct mcomp_allowance){.allowed = true, .left = call->change.step.limit});
-    else if (structure_query_submit(rpc_queue(rpc), resource->dict, &call->peek.query, &call->storage, rpc_time_left_ms(rpc), on_peek_done, call, &error) !=
-             MCOMP_OK)
+    else if (structure_query_submit(rpc_queue(rpc), resource->dict, &call->peek.query, &call->storage,
+                                    rpc_time_left_ms(rpc), on_peek_done, call, &error) != MCOMP_OK)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 

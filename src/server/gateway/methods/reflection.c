@@ -43,12 +43,14 @@ enum element_kind { NO_SYMBOL, ELEMENT_FILE, ELEMENT_MESSAGE, ELEMENT_ENUM, ELEM
 /** The kind of element in each field of a descriptor. */
 static const enum element_kind children[ELEMENT_LEAF + 1][9] = {
     [ELEMENT_FILE] = {[4] = ELEMENT_MESSAGE, [5] = ELEMENT_ENUM, [6] = ELEMENT_SERVICE},
-    [ELEMENT_MESSAGE] = {[2] = ELEMENT_LEAF /* field */, [3] = ELEMENT_MESSAGE, [4] = ELEMENT_ENUM, [8] = ELEMENT_LEAF /* oneof */},
+    [ELEMENT_MESSAGE] =
+        {[2] = ELEMENT_LEAF /* field */, [3] = ELEMENT_MESSAGE, [4] = ELEMENT_ENUM, [8] = ELEMENT_LEAF /* oneof */},
     [ELEMENT_ENUM] = {[2] = ELEMENT_LEAF /* value */},
     [ELEMENT_SERVICE] = {[2] = ELEMENT_LEAF /* method */},
 };
 
-/** Reads the next length-delimited field of a descriptor, whose other fields are all varints. Returns its number, or 0 at the end. */
+/** Reads the next length-delimited field of a descriptor, whose other fields are all varints. Returns its number, or 0
+ *  at the end. */
 static uint64_t next_field(struct varint_cursor *in, ProtobufCBinaryData *contents)
 {
     uint64_t tag, value;
@@ -87,7 +89,8 @@ static bool defines(ProtobufCBinaryData descriptor, enum element_kind kind, Prot
         return true;
     if (kind == ELEMENT_ENUM)
         return has_member(descriptor, kind, symbol); /* values are siblings of their enum */
-    return symbol.len > name.len && symbol.data[name.len] == '.' && is_equal(name, (ProtobufCBinaryData){name.len, symbol.data}) &&
+    return symbol.len > name.len && symbol.data[name.len] == '.' &&
+           is_equal(name, (ProtobufCBinaryData){name.len, symbol.data}) &&
            has_member(descriptor, kind, (ProtobufCBinaryData){symbol.len - name.len - 1, symbol.data + name.len + 1});
 }
 
@@ -96,16 +99,19 @@ static bool has_member(ProtobufCBinaryData descriptor, enum element_kind kind, P
     struct varint_cursor in = {descriptor.data, descriptor.data + descriptor.len};
     ProtobufCBinaryData child;
     for (uint64_t number; (number = next_field(&in, &child));)
-        if (number < sizeof *children / sizeof **children && children[kind][number] != NO_SYMBOL && defines(child, children[kind][number], symbol))
+        if (number < sizeof *children / sizeof **children && children[kind][number] != NO_SYMBOL &&
+            defines(child, children[kind][number], symbol))
             return true;
     return false;
 }
 
-/** Returns the FileDescriptorProto of the file that has this name or defines this symbol. It is empty if there is none. */
+/** Returns the FileDescriptorProto of the file that has this name or defines this symbol. It is empty if there is
+ *  none. */
 static ProtobufCBinaryData find_file(ProtobufCBinaryData name, bool is_symbol)
 {
     for (size_t i = 0; i < SERVICE_COUNT; i++) {
-        ProtobufCBinaryData file = find_field((ProtobufCBinaryData){services[i].bytes, (uint8_t *)services[i].descriptors}, FIELD_FILE);
+        ProtobufCBinaryData file =
+            find_field((ProtobufCBinaryData){services[i].bytes, (uint8_t *)services[i].descriptors}, FIELD_FILE);
         if (is_symbol ? defines(file, ELEMENT_FILE, name) : is_equal(find_field(file, FIELD_NAME), name))
             return file;
     }
@@ -143,7 +149,9 @@ static void reply_file(struct reply *reply, ProtobufCBinaryData name, bool is_sy
 {
     reply->file = find_file(name, is_symbol);
     if (reply->file.len == 0) {
-        reply_error(reply, GRPC_NOT_FOUND, is_symbol ? "there is no such symbol: use a full name, such as mcomp.api.v1.GridService" : "there is no such file");
+        reply_error(reply, GRPC_NOT_FOUND,
+                    is_symbol ? "there is no such symbol: use a full name, such as mcomp.api.v1.GridService"
+                              : "there is no such file");
         return;
     }
     grpc__reflection__v1__file_descriptor_response__init(&reply->files);
@@ -183,7 +191,8 @@ static void reply_services(struct reply *reply)
 
 static void on_request(void *rpc, const ProtobufCMessage *message)
 {
-    const Grpc__Reflection__V1__ServerReflectionRequest *request = (const Grpc__Reflection__V1__ServerReflectionRequest *)message;
+    const Grpc__Reflection__V1__ServerReflectionRequest *request =
+        (const Grpc__Reflection__V1__ServerReflectionRequest *)message;
     struct reply reply = {.response = GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__INIT};
     if (!request) {
         rpc_end_stream(rpc);
@@ -192,12 +201,23 @@ static void on_request(void *rpc, const ProtobufCMessage *message)
     reply.response.valid_host = request->host;
     reply.response.original_request = (Grpc__Reflection__V1__ServerReflectionRequest *)request;
     switch (request->message_request_case) {
-    case REQUEST(FILE_BY_FILENAME): reply_file(&reply, request->file_by_filename, false); break;
-    case REQUEST(FILE_CONTAINING_SYMBOL): reply_file(&reply, request->file_containing_symbol, true); break;
-    case REQUEST(FILE_CONTAINING_EXTENSION): reply_error(&reply, GRPC_NOT_FOUND, "there are no extensions"); break;
-    case REQUEST(ALL_EXTENSION_NUMBERS_OF_TYPE): reply_no_extensions(&reply, request->all_extension_numbers_of_type); break;
-    case REQUEST(LIST_SERVICES): reply_services(&reply); break;
-    default: reply_error(&reply, GRPC_INVALID_ARGUMENT, "the request is empty: set one field of message_request");
+    case REQUEST(FILE_BY_FILENAME):
+        reply_file(&reply, request->file_by_filename, false);
+        break;
+    case REQUEST(FILE_CONTAINING_SYMBOL):
+        reply_file(&reply, request->file_containing_symbol, true);
+        break;
+    case REQUEST(FILE_CONTAINING_EXTENSION):
+        reply_error(&reply, GRPC_NOT_FOUND, "there are no extensions");
+        break;
+    case REQUEST(ALL_EXTENSION_NUMBERS_OF_TYPE):
+        reply_no_extensions(&reply, request->all_extension_numbers_of_type);
+        break;
+    case REQUEST(LIST_SERVICES):
+        reply_services(&reply);
+        break;
+    default:
+        reply_error(&reply, GRPC_INVALID_ARGUMENT, "the request is empty: set one field of message_request");
     }
     if (!rpc_send(rpc, &reply.response.base, NULL, NULL))
         rpc_fail_no_memory(rpc);

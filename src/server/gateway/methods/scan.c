@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The method Scan.
  *
- *  A page token is a list of tokens, separated by dots. The first identifies the scan, and has the lowest hash that remains. Each of the others has the end
- *  and the cursor of one hash range that is partly done, in ascending order. There is more than one of these only if a part was split during the scan. The
- *  scan has not reached the hashes after the last range. */
+ *  A page token is a list of tokens, separated by dots. The first identifies the scan, and has the lowest hash that
+ *  remains. Each of the others has the end and the cursor of one hash range that is partly done, in ascending order.
+ *  There is more than one of these only if a part was split during the scan. The scan has not reached the hashes after
+ *  the last range. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +18,8 @@
 
 #define TOKEN_SEPARATOR '.'
 #define EMPTY_PAGES_MAX 16u /* empty pages that one call skips; with a prefix, a node may find nothing in a page */
-#define BAD_TOKEN_TEXT "page_token is not from a Scan with this dictionary and prefix: pass next_page_token unchanged, or leave it empty to start over"
+#define BAD_TOKEN_TEXT \
+    "page_token is not from a Scan with this dictionary and prefix: pass next_page_token unchanged, or leave it empty to start over"
 
 enum { HEADER_SEED, HEADER_PREFIX, HEADER_FIRST_HASH }; /* numbers of the first token */
 enum { RANGE_LAST_HASH, RANGE_CURSOR };                 /* numbers of the others */
@@ -47,14 +49,17 @@ static bool format_page_token(struct scan_call *call, ProtobufCBinaryData *field
     char *text = rpc_alloc_buffer(call->rpc, (scan->count + 1) * (size_t)TOKEN_TEXT_BYTES);
     if (!text)
         return false;
-    memcpy(header.name, call->request->dictionary.data, call->request->dictionary.len); /* It has been opened, so it is short enough. */
+    /* It has been opened, so it is short enough. */
+    memcpy(header.name, call->request->dictionary.data, call->request->dictionary.len);
     header.numbers[HEADER_SEED] = call->seed;
     header.numbers[HEADER_PREFIX] = prefix_checksum(scan);
     header.numbers[HEADER_FIRST_HASH] = scan->ranges[scan->count - 1].range.first;
     size_t length = token_format(&header, text).len;
-    for (uint32_t i = scan->count; i-- > 0 && scan->ranges[i].from != 0;) { /* Cursors descend, so all ranges after one with cursor 0 have that, too. */
-        const struct token range = {.kind = TOKEN_DICTIONARY_PAGE,
-                                    .numbers = {[RANGE_LAST_HASH] = scan->ranges[i].range.last, [RANGE_CURSOR] = scan->ranges[i].from}};
+    /* Cursors descend, so all ranges after one with cursor 0 have that, too. */
+    for (uint32_t i = scan->count; i-- > 0 && scan->ranges[i].from != 0;) {
+        const struct token range = {
+            .kind = TOKEN_DICTIONARY_PAGE,
+            .numbers = {[RANGE_LAST_HASH] = scan->ranges[i].range.last, [RANGE_CURSOR] = scan->ranges[i].from}};
         text[length++] = TOKEN_SEPARATOR;
         length += token_format(&range, text + length).len;
     }
@@ -62,7 +67,8 @@ static bool format_page_token(struct scan_call *call, ProtobufCBinaryData *field
     return true;
 }
 
-/** Parses the first token of *rest, and removes it with its separator. After the last one, rest->data is NULL. Returns false if it is malformed. */
+/** Parses the first token of *rest, and removes it with its separator. After the last one, rest->data is NULL. Returns
+ *  false if it is malformed. */
 static bool parse_next_token(struct token *token, ProtobufCBinaryData *rest)
 {
     uint8_t *separator = memchr(rest->data, TOKEN_SEPARATOR, rest->len);
@@ -80,13 +86,15 @@ static void reverse_ranges(struct dict_scan *scan)
     }
 }
 
-/** Moves the scan to the position in the request's page token. Returns false if the token is malformed, or belongs to another scan. */
+/** Moves the scan to the position in the request's page token. Returns false if the token is malformed, or belongs to
+ *  another scan. */
 static bool parse_page_token(struct scan_call *call)
 {
     ProtobufCBinaryData rest = call->request->page_token, name = call->request->dictionary;
     struct dict_scan *scan = &call->scan;
     struct token token;
-    if (!parse_next_token(&token, &rest) || name.len == 0 || !resource_names_are_equal((ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name}, name))
+    if (!parse_next_token(&token, &rest) || name.len == 0 ||
+        !resource_names_are_equal((ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name}, name))
         return false;
     uint64_t first = token.numbers[HEADER_FIRST_HASH];
     if (token.numbers[HEADER_PREFIX] != prefix_checksum(scan) || first > UINT32_MAX)
@@ -98,7 +106,8 @@ static bool parse_page_token(struct scan_call *call)
             return false;
         if (token.numbers[RANGE_LAST_HASH] < first || token.numbers[RANGE_LAST_HASH] > UINT32_MAX)
             return false;
-        scan->ranges[scan->count++] = (struct scan_range){{(uint32_t)first, (uint32_t)token.numbers[RANGE_LAST_HASH]}, token.numbers[RANGE_CURSOR]};
+        scan->ranges[scan->count++] = (struct scan_range){{(uint32_t)first, (uint32_t)token.numbers[RANGE_LAST_HASH]},
+                                                          token.numbers[RANGE_CURSOR]};
     }
     if (first <= UINT32_MAX)
         scan->ranges[scan->count++] = (struct scan_range){.range = {(uint32_t)first, UINT32_MAX}};
@@ -138,7 +147,8 @@ static void respond(struct scan_call *call, const struct dict_page *page)
 {
     Mcomp__Api__V1__ScanResponse response = MCOMP__API__V1__SCAN_RESPONSE__INIT;
     bool has_entries = page && page->count > 0, has_more = page && call->scan.count > 0;
-    if ((has_entries && !build_entries(call->rpc, page, &response)) || (has_more && !format_page_token(call, &response.next_page_token)))
+    if ((has_entries && !build_entries(call->rpc, page, &response)) ||
+        (has_more && !format_page_token(call, &response.next_page_token)))
         rpc_fail_no_memory(call->rpc);
     else
         rpc_respond(call->rpc, &response.base);
@@ -148,8 +158,8 @@ static void respond(struct scan_call *call, const struct dict_page *page)
 
 static void request_page(void *arg, struct resource *resource);
 
-/** Returns true if the part that has just answered belongs to the dictionary with which the scan began. Before it has answered, its cached location may be
- *  outdated, and proves nothing. */
+/** Returns true if the part that has just answered belongs to the dictionary with which the scan began. Before it has
+ *  answered, its cached location may be outdated, and proves nothing. */
 static bool is_same_dictionary(struct scan_call *call)
 {
     uint32_t seed = (uint32_t)dict_scan_seed(&call->scan);
@@ -168,7 +178,9 @@ static void on_page(void *arg, const struct mcomp_completion *completion)
     else if (status != MCOMP_OK && status != MCOMP_INVALID_ARGUMENT)
         rpc_fail_with(call->rpc, completion->error, MCOMP_NOT_DONE);
     else if (!is_same_dictionary(call))
-        rpc_fail(call->rpc, MCOMP_ABORTED, "the dictionary was replaced by another of the same name during the scan: start over with an empty page_token");
+        rpc_fail(
+            call->rpc, MCOMP_ABORTED,
+            "the dictionary was replaced by another of the same name during the scan: start over with an empty page_token");
     else if (status == MCOMP_INVALID_ARGUMENT) /* The node has refused the cursor. */
         rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, BAD_TOKEN_TEXT);
     else if (!page)
@@ -186,10 +198,12 @@ static void request_page(void *arg, struct resource *resource)
     struct mcomp_error error;
     call->resource = resource;
     if (!resource && call->has_seed)
-        rpc_fail(call->rpc, MCOMP_ABORTED, "the dictionary was dropped during the scan: start over with an empty page_token");
+        rpc_fail(call->rpc, MCOMP_ABORTED,
+                 "the dictionary was dropped during the scan: start over with an empty page_token");
     else if (!resource || call->scan.count == 0)
         respond(call, NULL);
-    else if (dict_scan_submit(rpc_queue(call->rpc), resource->dict, &call->scan, rpc_time_left_ms(call->rpc), on_page, call, &error) != MCOMP_OK)
+    else if (dict_scan_submit(rpc_queue(call->rpc), resource->dict, &call->scan, rpc_time_left_ms(call->rpc), on_page,
+                              call, &error) != MCOMP_OK)
         rpc_fail_with(call->rpc, &error, MCOMP_NOT_DONE);
 }
 

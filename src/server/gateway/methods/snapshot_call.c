@@ -30,7 +30,8 @@ static bool has_snapshot_processes(const struct config *config)
     return false;
 }
 
-/** Copies what is needed to reach the snapshot processes. The node count of the copy is fixed, because arrays are sized by it. */
+/** Copies what is needed to reach the snapshot processes. The node count of the copy is fixed, because arrays are sized
+ *  by it. */
 static void copy_nodes(struct config *copy, const struct config *config)
 {
     snprintf(copy->path, sizeof copy->path, "mcomp.cfg");
@@ -87,11 +88,15 @@ static void fail_interrupted(struct rpc *rpc)
 static bool admit(struct rpc *rpc, const struct snapshot_method *method)
 {
     if (!has_snapshot_processes(rpc_config(rpc)))
-        rpc_fail(rpc, MCOMP_FAILED_PRECONDITION, "this grid has no snapshot processes: give each node a snapshot_address in mcomp.cfg, and start mcomp-snapd");
+        rpc_fail(
+            rpc, MCOMP_FAILED_PRECONDITION,
+            "this grid has no snapshot processes: give each node a snapshot_address in mcomp.cfg, and start mcomp-snapd");
     else if (rpc_is_interrupted(rpc))
         fail_interrupted(rpc);
     else if (has_reached_limit(rpc, method))
-        rpc_fail(rpc, MCOMP_RESOURCE_EXHAUSTED, "this user already has %u calls of %s in progress at node %" PRIu32 ": wait for one, or call another node",
+        rpc_fail(rpc, MCOMP_RESOURCE_EXHAUSTED,
+                 "this user already has %u calls of %s in progress at node %" PRIu32
+                 ": wait for one, or call another node",
                  method->calls_per_user, method->name, rpc_node(rpc));
     else
         return true;
@@ -138,17 +143,20 @@ void snapshot_call_fail(struct snapshot_call *call, const struct err *err)
     else if (rpc_is_interrupted(rpc))
         fail_interrupted(rpc);
     else
-        rpc_fail(rpc, MCOMP_DEADLINE_EXCEEDED, "%s did not finish before its deadline: set a later one, or none", call->method->name);
+        rpc_fail(rpc, MCOMP_DEADLINE_EXCEEDED, "%s did not finish before its deadline: set a later one, or none",
+                 call->method->name);
 }
 
 void snapshot_call_prefer_refusal(const struct snapshot_call *call, const struct node_query *nodes, struct err *err)
 {
     for (uint32_t i = call->config.nodes; i-- > 0;)
-        if (nodes[i].err.code == MCOMP_PERMISSION_DENIED || (nodes[i].err.code == MCOMP_UNIMPLEMENTED && err->code == MCOMP_UNIMPLEMENTED))
+        if (nodes[i].err.code == MCOMP_PERMISSION_DENIED ||
+            (nodes[i].err.code == MCOMP_UNIMPLEMENTED && err->code == MCOMP_UNIMPLEMENTED))
             *err = nodes[i].err;
 }
 
-Mcomp__Api__V1__Snapshot snapshot_to_message(const char *name, const Mcomp__Snapshot__V1__Header *header, uint64_t bytes)
+Mcomp__Api__V1__Snapshot snapshot_to_message(const char *name, const Mcomp__Snapshot__V1__Header *header,
+                                             uint64_t bytes)
 {
     Mcomp__Api__V1__Snapshot message = MCOMP__API__V1__SNAPSHOT__INIT;
     message.name = (ProtobufCBinaryData){strlen(name), (uint8_t *)name};

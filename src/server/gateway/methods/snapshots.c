@@ -12,14 +12,15 @@
 #include "storage/snapshot/file.h"
 
 #define TAKES_PER_USER 16u
-#define CHECK_INTERVAL_S 1.                    /* between two checks that the leader still responds */
-#define LIST_TIMEOUT_NS UINT64_C(2000000000)   /* a node that is down must not delay the list for longer */
+#define CHECK_INTERVAL_S 1.                  /* between two checks that the leader still responds */
+#define LIST_TIMEOUT_NS UINT64_C(2000000000) /* a node that is down must not delay the list for longer */
 #define PAGE_SIZE_DEFAULT 100u
 #define PAGE_SIZE_MAX 1000u
 
 /* ---- TakeSnapshot ---- */
 
-/** A snapshot can take minutes, so the call waits for it on the loop. It uses a worker thread only to connect, to check the leader and to get the result. */
+/** A snapshot can take minutes, so the call waits for it on the loop. It uses a worker thread only to connect, to check
+ *  the leader and to get the result. */
 struct take_call {
     struct snapshot_call call;
     struct take take;
@@ -30,7 +31,8 @@ struct take_call {
     struct err err;
 };
 
-/** Runs steps until the request has ended, or the leader has confirmed that it is still working. Runs on a worker thread. */
+/** Runs steps until the request has ended, or the leader has confirmed that it is still working. Runs on a worker
+ *  thread. */
 static void run_steps(void *arg)
 {
     struct take_call *state = arg;
@@ -112,11 +114,13 @@ static void free_take(void *arg)
 
 void handle_take_snapshot(struct rpc *rpc, const ProtobufCMessage *request UNUSED)
 {
-    static const struct snapshot_method method = {.name = "TakeSnapshot", .calls_per_user = TAKES_PER_USER, .stop = stop_take, .cleanup = free_take};
+    static const struct snapshot_method method = {
+        .name = "TakeSnapshot", .calls_per_user = TAKES_PER_USER, .stop = stop_take, .cleanup = free_take};
     struct take_call *state = snapshot_call_create(rpc, &method, sizeof *state);
     if (!state)
         return;
-    state->take = (struct take){.config = &state->call.config, .proxy = &state->call.proxy, .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS};
+    state->take = (struct take){
+        .config = &state->call.config, .proxy = &state->call.proxy, .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS};
     ev_init(&state->readable, on_readable);
     ev_init(&state->check, on_check_due);
     state->readable.data = state->check.data = state;
@@ -128,7 +132,7 @@ void handle_take_snapshot(struct rpc *rpc, const ProtobufCMessage *request UNUSE
 struct list_call {
     struct snapshot_call call;
     size_t page_size;
-    struct token after;       /* the page starts after this name, which need not exist any more; empty for the first page */
+    struct token after; /* the page starts after this name, which need not exist any more; empty for the first page */
     struct node_query *nodes; /* owned */
     struct file_copy *copies; /* owned; NULL if the call has failed */
     size_t count;
@@ -141,7 +145,8 @@ static bool query_lists(struct list_call *state, uint64_t timeout_ns)
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
     bool has_list = false;
-    query_all_nodes(state->nodes, &state->call.config, &state->call.proxy, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
+    query_all_nodes(state->nodes, &state->call.config, &state->call.proxy, &request,
+                    MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
     for (uint32_t i = 0; i < state->call.config.nodes; i++) {
         has_list |= state->nodes[i].response != NULL;
         exchange_close(&state->nodes[i].exchange);
@@ -178,7 +183,8 @@ static bool is_listed(const struct list_call *state, size_t i)
 {
     const ListedFile *file = state->copies[i].file;
     return file->header && (i == 0 || strcmp(state->copies[i - 1].file->name, file->name) != 0) &&
-           (!state->after.name[0] || strcmp(file->name, state->after.name) < 0) && snapshot_is_name(file->name, state->call.config.grid);
+           (!state->after.name[0] || strcmp(file->name, state->after.name) < 0) &&
+           snapshot_is_name(file->name, state->call.config.grid);
 }
 
 static void respond_with_page(void *arg)
@@ -232,11 +238,14 @@ void handle_list_snapshots(struct rpc *rpc, const ProtobufCMessage *message)
     const Mcomp__Api__V1__ListSnapshotsRequest *request = (const void *)message;
     struct token after = {0};
     if ((uint32_t)request->page_size > PAGE_SIZE_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "page_size is %d: it must be at most %u", request->page_size, PAGE_SIZE_MAX);
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "page_size is %d: it must be at most %u", request->page_size,
+                 PAGE_SIZE_MAX);
         return;
     }
     if (request->page_token.len && !token_parse(&after, TOKEN_SNAPSHOT_PAGE, request->page_token)) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "page_token is not valid: pass the next_page_token of the previous response, or none for the first page");
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "page_token is not valid: pass the next_page_token of the previous response, or none for the first page");
         return;
     }
     struct list_call *state = snapshot_call_create(rpc, &method, sizeof *state);

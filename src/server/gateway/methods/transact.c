@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Transact, and the idempotency keys that make it safe to retry. The first record that is stored under a key decides the outcome for all attempts:
+/** Transact, and the idempotency keys that make it safe to retry. The first record that is stored under a key decides
+ *  the outcome for all attempts:
  *
  *  - A transaction stores its record atomically with its changes, and only if the key is absent.
- *  - A failed condition is stored, again only if the key is absent, before it is reported. Otherwise a slow first attempt could commit after its retry was
- *    refused.
- *  - If the transaction does not commit, for whatever reason, an existing record is the answer. The conditions of a retry usually fail just because the first
- *    attempt has succeeded.
+ *  - A failed condition is stored, again only if the key is absent, before it is reported. Otherwise a slow first
+ *    attempt could commit after its retry was refused.
+ *  - If the transaction does not commit, for whatever reason, an existing record is the answer. The conditions of a
+ *    retry usually fail just because the first attempt has succeeded.
  *  - A record answers only the request that it belongs to, which it identifies by a fingerprint of the operations.
  *
  *  Each of these steps is a nested call, so that its errors come back here instead of going to the caller. */
@@ -25,7 +26,8 @@
 
 /* ---- the record ----
  *
- * Stored data, which all later releases must read. It is a value of type `data`; see "Transactions and batches" in docs/internals/gateway.md. */
+ * Stored data, which all later releases must read. It is a value of type `data`; see "Transactions and batches" in
+ * docs/internals/gateway.md. */
 
 #define RECORD_MAGIC "mcomp-tx"
 #define RECORD_VERSION 1u
@@ -38,7 +40,8 @@ enum record_offset {
     RECORD_REASON_AT,    /* FailedCondition.reason */
     RECORD_INDEX_AT,     /* FailedCondition.operation_index: 32 bits, little-endian */
     RECORD_FINGERPRINT_AT = RECORD_INDEX_AT + 4,
-    RECORD_ACTUAL_AT = RECORD_FINGERPRINT_AT + RECORD_FINGERPRINT_BYTES, /* FailedCondition.actual, up to the end of the value */
+    /* FailedCondition.actual, up to the end of the value */
+    RECORD_ACTUAL_AT = RECORD_FINGERPRINT_AT + RECORD_FINGERPRINT_BYTES,
 };
 
 struct digest_buffer {
@@ -53,8 +56,10 @@ static void append_to_digest(ProtobufCBuffer *base, size_t bytes, const uint8_t 
     buffer->ok = buffer->ok && EVP_DigestUpdate(buffer->context, data, bytes);
 }
 
-/** Hashes the operations. They are encoded anew, since a retry may encode the same message differently. Returns false if there is no memory. */
-static bool compute_fingerprint(uint8_t fingerprint[RECORD_FINGERPRINT_BYTES], const Mcomp__Api__V1__TransactRequest *request)
+/** Hashes the operations. They are encoded anew, since a retry may encode the same message differently. Returns false
+ *  if there is no memory. */
+static bool compute_fingerprint(uint8_t fingerprint[RECORD_FINGERPRINT_BYTES],
+                                const Mcomp__Api__V1__TransactRequest *request)
 {
     Mcomp__Api__V1__TransactRequest hashed = MCOMP__API__V1__TRANSACT_REQUEST__INIT;
     struct digest_buffer buffer = {.base.append = append_to_digest, .context = EVP_MD_CTX_new()};
@@ -70,9 +75,10 @@ static bool compute_fingerprint(uint8_t fingerprint[RECORD_FINGERPRINT_BYTES], c
     return ok;
 }
 
-/** Encodes the record of a transaction that has failed this condition, or has committed if `failed` is NULL. Leaves the fingerprint as it is. Returns the
- *  length. */
-static size_t encode_record(uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX], const Mcomp__Api__V1__FailedCondition *failed)
+/** Encodes the record of a transaction that has failed this condition, or has committed if `failed` is NULL. Leaves the
+ *  fingerprint as it is. Returns the length. */
+static size_t encode_record(uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX],
+                            const Mcomp__Api__V1__FailedCondition *failed)
 {
     size_t actual_bytes = failed ? failed->actual.len : 0;
     uint32_t index = htole32(failed ? (uint32_t)failed->operation_index : 0);
@@ -87,18 +93,24 @@ static size_t encode_record(uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTE
     return RECORD_ACTUAL_AT + actual_bytes;
 }
 
-/** Decodes a record into *response, which then points to *failed and into *value. Errors: FAILED_PRECONDITION if the value is no record; UNIMPLEMENTED. */
-static enum mcomp_status decode_record(const Mcomp__Api__V1__Value *value, Mcomp__Api__V1__TransactResponse *response, Mcomp__Api__V1__FailedCondition *failed,
-                                       struct err *err)
+/** Decodes a record into *response, which then points to *failed and into *value. Errors: FAILED_PRECONDITION if the
+ *  value is no record; UNIMPLEMENTED. */
+static enum mcomp_status decode_record(const Mcomp__Api__V1__Value *value, Mcomp__Api__V1__TransactResponse *response,
+                                       Mcomp__Api__V1__FailedCondition *failed, struct err *err)
 {
-    const ProtobufCBinaryData record = value && value->kind_case == MCOMP__API__V1__VALUE__KIND_DATA ? value->data : (ProtobufCBinaryData){0};
+    const ProtobufCBinaryData record =
+        value && value->kind_case == MCOMP__API__V1__VALUE__KIND_DATA ? value->data : (ProtobufCBinaryData){0};
     bool has_magic = record.len > RECORD_VERSION_AT && memcmp(record.data, RECORD_MAGIC, RECORD_VERSION_AT) == 0;
     if (has_magic && record.data[RECORD_VERSION_AT] > RECORD_VERSION)
-        return err_set(err, MCOMP_UNIMPLEMENTED, "the outcome under idempotency_key was stored by a newer version of mcomp: upgrade the servers first");
+        return err_set(
+            err, MCOMP_UNIMPLEMENTED,
+            "the outcome under idempotency_key was stored by a newer version of mcomp: upgrade the servers first");
     if (!has_magic || record.data[RECORD_VERSION_AT] != RECORD_VERSION || record.len < RECORD_ACTUAL_AT ||
-        record.len > RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX || record.data[RECORD_COMMITTED_AT] > 1 || le32_get(record.data + RECORD_INDEX_AT) > INT32_MAX)
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the value under idempotency_key is not the outcome of a transaction: use a dictionary that holds only idempotency keys");
+        record.len > RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX || record.data[RECORD_COMMITTED_AT] > 1 ||
+        le32_get(record.data + RECORD_INDEX_AT) > INT32_MAX)
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "the value under idempotency_key is not the outcome of a transaction: use a dictionary that holds only idempotency keys");
     *response = (Mcomp__Api__V1__TransactResponse)MCOMP__API__V1__TRANSACT_RESPONSE__INIT;
     *failed = (Mcomp__Api__V1__FailedCondition)MCOMP__API__V1__FAILED_CONDITION__INIT;
     failed->reason = (Mcomp__Api__V1__FailedCondition__Reason)record.data[RECORD_REASON_AT];
@@ -114,14 +126,16 @@ static enum mcomp_status decode_record(const Mcomp__Api__V1__Value *value, Mcomp
 struct keyed_call {
     struct rpc *rpc;
     const Mcomp__Api__V1__TransactRequest *request;
-    struct transaction_args args; /* arguments of the nested transaction: first the caller's, then perhaps one that only stores a failure */
+    /* arguments of the nested transaction: first the caller's, then perhaps one that only stores a failure */
+    struct transaction_args args;
     Mcomp__Api__V1__PutRequest put;
     Mcomp__Api__V1__GetRequest get;
     Mcomp__Api__V1__Value value;
     uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX];
     bool stores_failure;
     bool may_be_applied;
-    struct mcomp_error error; /* the answer if there turns out to be no record; its status is OK if the key was found to exist */
+    /* the answer if there turns out to be no record; its status is OK if the key was found to exist */
+    struct mcomp_error error;
 };
 
 static void respond(struct rpc *rpc, const Mcomp__Api__V1__TransactResponse *response)
@@ -151,9 +165,11 @@ static void respond_with_record(struct keyed_call *call, const Mcomp__Api__V1__V
         fail(call);
         return;
     }
-    if (memcmp(value->data.data + RECORD_FINGERPRINT_AT, call->record + RECORD_FINGERPRINT_AT, RECORD_FINGERPRINT_BYTES) != 0) {
-        set_error(call, MCOMP_FAILED_PRECONDITION, "",
-                  "idempotency_key was already used for a transaction with other operations: use a new key for each request, and retry a request unchanged");
+    if (memcmp(value->data.data + RECORD_FINGERPRINT_AT, call->record + RECORD_FINGERPRINT_AT,
+               RECORD_FINGERPRINT_BYTES) != 0) {
+        set_error(
+            call, MCOMP_FAILED_PRECONDITION, "",
+            "idempotency_key was already used for a transaction with other operations: use a new key for each request, and retry a request unchanged");
         fail(call);
         return;
     }
@@ -173,7 +189,8 @@ static void on_record_read(void *arg, const struct rpc_result *result)
     } else if (response && status == MCOMP_OK) { /* the record has just expired, or was deleted */
         start_transaction(call, NULL);
     } else {
-        /* While the record is unknown, the caller must not get an error that looks final, such as NOT_FOUND. An earlier attempt may have committed. */
+        /* While the record is unknown, the caller must not get an error that looks final, such as NOT_FOUND. An earlier
+         * attempt may have committed. */
         bool is_transient = call->may_be_applied || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (!response && !is_transient && result->status != status)
             set_error(call, result->status, "idempotency_key: ", result->message);
@@ -213,13 +230,17 @@ static void handle_keyed_transaction(struct rpc *rpc, const ProtobufCMessage *re
     transaction_run(rpc, &call->args);
 }
 
-/** Starts the caller's transaction with its record. If `failed` is set, stores only the record of that failure instead. */
+/** Starts the caller's transaction with its record. If `failed` is set, stores only the record of that failure
+ *  instead. */
 static void start_transaction(struct keyed_call *call, const Mcomp__Api__V1__FailedCondition *failed)
 {
     call->stores_failure = failed;
     call->value.data = (ProtobufCBinaryData){encode_record(call->record, failed), call->record};
-    call->args = (struct transaction_args){.operations = call->request->operations, .count = failed ? 0 : call->request->n_operations, .record = &call->put,
-                                           .responder = call->rpc, .done = respond};
+    call->args = (struct transaction_args){.operations = call->request->operations,
+                                           .count = failed ? 0 : call->request->n_operations,
+                                           .record = &call->put,
+                                           .responder = call->rpc,
+                                           .done = respond};
     if (!rpc_start_nested(call->rpc, handle_keyed_transaction, &call->put.base, on_transaction_done, call))
         rpc_fail_no_memory(call->rpc);
 }
@@ -229,7 +250,9 @@ static void start_keyed_call(struct rpc *rpc, const Mcomp__Api__V1__TransactRequ
     const Mcomp__Api__V1__IdempotencyKey *key = request->idempotency_key;
     struct err err;
     if (key->dictionary.len == 0) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "idempotency_key.dictionary is required: name a dictionary for the outcomes, which is created if needed");
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "idempotency_key.dictionary is required: name a dictionary for the outcomes, which is created if needed");
         return;
     }
     if (dict_check_key_length(key->key.len, &err) != MCOMP_OK) {
@@ -237,7 +260,8 @@ static void start_keyed_call(struct rpc *rpc, const Mcomp__Api__V1__TransactRequ
         return;
     }
     if ((uint64_t)key->ttl_ms > DICT_EXPIRE_MS_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "idempotency_key.ttl_ms is more than a hundred years: use less, or 0 for 10 minutes");
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
+                 "idempotency_key.ttl_ms is more than a hundred years: use less, or 0 for 10 minutes");
         return;
     }
     struct keyed_call *call = rpc_alloc(rpc, sizeof *call);
@@ -266,5 +290,6 @@ void handle_transact(struct rpc *rpc, const ProtobufCMessage *message)
     if (request->idempotency_key)
         start_keyed_call(rpc, request);
     else
-        transaction_run(rpc, &(struct transaction_args){.operations = request->operations, .count = request->n_operations, .done = respond});
+        transaction_run(rpc, &(struct transaction_args){
+                                 .operations = request->operations, .count = request->n_operations, .done = respond});
 }

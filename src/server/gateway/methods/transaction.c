@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A transaction is validated once. Each attempt then resolves what is missing or stale, builds a struct mcomp_txn, and commits it on the queue. Another
- *  attempt follows only if libmcomp knows that the last one had no effect. */
+/** A transaction is validated once. Each attempt then resolves what is missing or stale, builds a struct mcomp_txn, and
+ *  commits it on the queue. Another attempt follows only if libmcomp knows that the last one had no effect. */
 #include "server/gateway/methods/transaction.h"
 
 #include <inttypes.h>
@@ -38,7 +38,7 @@ struct operation {
     enum operation_class class;
     Mcomp__Api__V1__FailedCondition__Reason reason; /* to report if its condition fails; an operation has at most one */
     struct target *target;                          /* the structure that a CLASS_CHANGE or CLASS_JOB operation uses */
-    uint32_t number;                                /* in the current attempt: of its step if it has a target, and otherwise of its compare */
+    uint32_t number; /* in the current attempt: of its step if it has a target, and otherwise of its compare */
     Mcomp__Api__V1__OperationResult result;
     union {
         struct {
@@ -81,7 +81,8 @@ static size_t index_of(const struct transaction *t, const struct operation *oper
     return (size_t)(operation - t->operations);
 }
 
-static void fail_operation(const struct transaction *t, const struct operation *operation, enum mcomp_status status, const char *text)
+static void fail_operation(const struct transaction *t, const struct operation *operation, enum mcomp_status status,
+                           const char *text)
 {
     if (t->args.is_single)
         rpc_fail(t->rpc, status, "%s", text);
@@ -108,17 +109,25 @@ static void report_failed_condition(const struct transaction *t, const struct op
 static ProtobufCMessage *build_response(struct operation *operation)
 {
     switch (operation->message->kind_case) {
-    case KIND(READ): return &operation->read.base;
-    case KIND(WRITE): mcomp__api__v1__write_response__init(&operation->write); return &operation->write.base;
+    case KIND(READ):
+        return &operation->read.base;
+    case KIND(WRITE):
+        mcomp__api__v1__write_response__init(&operation->write);
+        return &operation->write.base;
     case KIND(FETCH_ADD):
         mcomp__api__v1__fetch_add_result__init(&operation->fetch_add);
         operation->fetch_add.previous = (int64_t)operation->previous;
         return &operation->fetch_add.base;
-    case KIND(PUT): return &change_put_response(&operation->change, &operation->change_response)->base;
-    case KIND(DELETE): return &change_delete_response(&operation->change, &operation->change_response)->base;
-    case KIND(INCREMENT): return &change_increment_response(&operation->change, &operation->change_response)->base;
-    case KIND(APPEND_LOG): return &change_append_log_response(&operation->change, &operation->change_response)->base;
-    default: return operation->class == CLASS_JOB ? job_change_response(&operation->job) : NULL;
+    case KIND(PUT):
+        return &change_put_response(&operation->change, &operation->change_response)->base;
+    case KIND(DELETE):
+        return &change_delete_response(&operation->change, &operation->change_response)->base;
+    case KIND(INCREMENT):
+        return &change_increment_response(&operation->change, &operation->change_response)->base;
+    case KIND(APPEND_LOG):
+        return &change_append_log_response(&operation->change, &operation->change_response)->base;
+    default:
+        return operation->class == CLASS_JOB ? job_change_response(&operation->job) : NULL;
     }
 }
 
@@ -129,7 +138,8 @@ static void report_commit(struct transaction *t)
         struct operation *operation = &t->operations[i];
         t->results[i] = &operation->result;
         mcomp__api__v1__operation_result__init(&operation->result);
-        /* All members of the oneof are pointers to messages, and an operation has the same field number as its result. */
+        /* All members of the oneof are pointers to messages, and an operation has the same field number as its
+         * result. */
         operation->result.read = (Mcomp__Api__V1__ReadResponse *)build_response(operation);
         if (operation->result.read)
             operation->result.kind_case = (Mcomp__Api__V1__OperationResult__KindCase)operation->message->kind_case;
@@ -157,7 +167,8 @@ static bool bytes_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
 static void retry(struct transaction *t)
 {
     if (rpc_time_left_ms(t->rpc) <= 1)
-        rpc_fail(t->rpc, MCOMP_DEADLINE_EXCEEDED, "the transaction's resources changed at each attempt until the deadline: try again");
+        rpc_fail(t->rpc, MCOMP_DEADLINE_EXCEEDED,
+                 "the transaction's resources changed at each attempt until the deadline: try again");
     else
         prepare(t);
 }
@@ -167,7 +178,8 @@ static void forget_regions(struct transaction *t)
 {
     t->next_range = 0;
     for (struct operation *operation = t->operations + t->count; operation-- > t->operations;) {
-        for (const struct operation *earlier = t->operations; earlier < operation && is_in_region(operation) && operation->range.region; earlier++)
+        for (const struct operation *earlier = t->operations;
+             earlier < operation && is_in_region(operation) && operation->range.region; earlier++)
             if (is_in_region(earlier) && resource_names_are_equal(earlier->range.name, operation->range.name))
                 operation->range.region = NULL;
     }
@@ -185,12 +197,15 @@ static void handle_refused_step(struct transaction *t, enum mcomp_status refusal
     } else if (is_condition) {
         report_failed_condition(t, operation, NULL);
     } else if (t->txn.steps->refusal == MCOMP__V1__REFUSAL__REFUSAL_TYPE) {
-        fail_operation(t, operation, refusal,
-                       "the key holds a rate limiter, or another value that is not a number of the delta's type: use another key or type of delta");
+        fail_operation(
+            t, operation, refusal,
+            "the key holds a rate limiter, or another value that is not a number of the delta's type: use another key or type of delta");
     } else if (t->txn.steps->refusal == MCOMP__V1__REFUSAL__REFUSAL_RANGE) {
-        fail_operation(t, operation, MCOMP_OUT_OF_RANGE, "the sum does not fit into 64 bits: use a smaller delta, or replace the value");
+        fail_operation(t, operation, MCOMP_OUT_OF_RANGE,
+                       "the sum does not fit into 64 bits: use a smaller delta, or replace the value");
     } else {
-        fail_operation(t, operation, refusal, "the node with the data refused the change for an unknown reason: upgrade all servers");
+        fail_operation(t, operation, refusal,
+                       "the node with the data refused the change for an unknown reason: upgrade all servers");
     }
 }
 
@@ -209,10 +224,12 @@ static void handle_failed_compare(struct transaction *t)
 
 static bool changes_bytes(const struct operation *operation)
 {
-    return (operation->message->kind_case == KIND(WRITE) || operation->message->kind_case == KIND(FETCH_ADD)) && operation->range.length > 0;
+    return (operation->message->kind_case == KIND(WRITE) || operation->message->kind_case == KIND(FETCH_ADD)) &&
+           operation->range.length > 0;
 }
 
-/** Fails the call with an error of the commit. libmcomp reports an overlap only by its address, so this finds the operations. */
+/** Fails the call with an error of the commit. libmcomp reports an overlap only by its address, so this finds the
+ *  operations. */
 static void fail_commit(const struct transaction *t, const struct mcomp_error *error, enum mcomp_outcome outcome)
 {
     bool is_invalid = error->status == MCOMP_INVALID_ARGUMENT && outcome == MCOMP_NOT_DONE;
@@ -220,7 +237,8 @@ static void fail_commit(const struct transaction *t, const struct mcomp_error *e
         for (const struct operation *earlier = t->operations; earlier < later && changes_bytes(later); earlier++) {
             const struct range *a = &earlier->range, *b = &later->range;
             if (changes_bytes(earlier) && a->address < b->address + b->length && b->address < a->address + a->length) {
-                rpc_fail(t->rpc, MCOMP_INVALID_ARGUMENT, "operations[%zu]: its bytes overlap those of operations[%zu]: change each byte only once",
+                rpc_fail(t->rpc, MCOMP_INVALID_ARGUMENT,
+                         "operations[%zu]: its bytes overlap those of operations[%zu]: change each byte only once",
                          index_of(t, later), index_of(t, earlier));
                 return;
             }
@@ -242,10 +260,12 @@ static void on_commit(void *arg, const struct mcomp_completion *completion)
             handle_refused_step(t, refusal, step);
         else
             handle_failed_compare(t);
-    } else if (outcome == MCOMP_TXN_NOT_DONE && completion->status == MCOMP_ABORTED && t->guards) { /* a node has a new epoch */
+    } else if (outcome == MCOMP_TXN_NOT_DONE && completion->status == MCOMP_ABORTED && t->guards) {
+        /* a node has a new epoch */
         forget_regions(t);
         retry(t);
-    } else if (outcome == MCOMP_TXN_NOT_DONE && completion->status == MCOMP_NOT_FOUND && t->txn.steps) { /* the node does not say which one has moved */
+    } else if (outcome == MCOMP_TXN_NOT_DONE && completion->status == MCOMP_NOT_FOUND && t->txn.steps) {
+        /* the node does not say which one has moved */
         (void)txn_steps_are_stale(&t->txn, MCOMP_NOT_FOUND);
         for (size_t i = 0; i < t->target_count; i++)
             t->targets[i].is_stale = true;
@@ -262,10 +282,14 @@ static enum mcomp_status add_range(struct transaction *t, struct operation *oper
     if (t->guards)
         range_guard(t->guards, range);
     switch (message->kind_case) {
-    case KIND(READ): return mcomp_txn_read(&t->txn, range->address, operation->read.data.data, range->length, error);
-    case KIND(WRITE): return mcomp_txn_write(&t->txn, range->address, message->write->data.data, range->length, error);
-    case KIND(FETCH_ADD): return mcomp_txn_add(&t->txn, range->address, (uint64_t)message->fetch_add->delta, &operation->previous, error);
-    default: return mcomp_txn_compare(&t->txn, range->address, message->check_bytes->expected.data, range->length, error);
+    case KIND(READ):
+        return mcomp_txn_read(&t->txn, range->address, operation->read.data.data, range->length, error);
+    case KIND(WRITE):
+        return mcomp_txn_write(&t->txn, range->address, message->write->data.data, range->length, error);
+    case KIND(FETCH_ADD):
+        return mcomp_txn_add(&t->txn, range->address, (uint64_t)message->fetch_add->delta, &operation->previous, error);
+    default:
+        return mcomp_txn_compare(&t->txn, range->address, message->check_bytes->expected.data, range->length, error);
     }
 }
 
@@ -274,10 +298,14 @@ static enum mcomp_status add_operation(struct transaction *t, struct operation *
     uint32_t step_count = t->txn.steps ? t->txn.steps->count : 0;
     operation->number = operation->target ? step_count : t->txn.count[TXN_ITEM_COMPARE];
     switch (operation->class) {
-    case CLASS_RANGE: return add_range(t, operation, error);
-    case CLASS_LOCK: return lock_token_add_check(t->rpc, &t->txn, operation->message->check_lock->lock_token, error);
-    case CLASS_CHANGE: return change_add_to_txn(&operation->change, &t->txn, operation->target->resource, error);
-    default: return job_change_add_to_txn(&operation->job, &t->txn, operation->target->resource->jobs, error);
+    case CLASS_RANGE:
+        return add_range(t, operation, error);
+    case CLASS_LOCK:
+        return lock_token_add_check(t->rpc, &t->txn, operation->message->check_lock->lock_token, error);
+    case CLASS_CHANGE:
+        return change_add_to_txn(&operation->change, &t->txn, operation->target->resource, error);
+    default:
+        return job_change_add_to_txn(&operation->job, &t->txn, operation->target->resource->jobs, error);
     }
 }
 
@@ -313,7 +341,9 @@ static void commit(struct transaction *t)
 static void refuse_cache(struct transaction *t, struct target *target)
 {
     if (t->has_rechecked_cache || resource_is_fresh(t->rpc, target->resource)) {
-        rpc_fail(t->rpc, MCOMP_FAILED_PRECONDITION, "idempotency_key: %s is a cache, which could evict the outcome: name a dictionary", target->resource->name);
+        rpc_fail(t->rpc, MCOMP_FAILED_PRECONDITION,
+                 "idempotency_key: %s is a cache, which could evict the outcome: name a dictionary",
+                 target->resource->name);
         return;
     }
     /* A dictionary may have replaced the cache since it was opened. */
@@ -363,14 +393,16 @@ static void prepare(void *arg)
 
 /* ---- validating ---- */
 
-/** Sets the operation's target. Set `needs_entry` if the operation fails its condition when the target is empty. A missing target is created for any other
- *  operation, even a delete or a check for absence: only an existing structure can keep out a concurrent put until the commit. */
-static enum mcomp_status set_target(struct transaction *t, struct operation *operation, enum resource_kind kind, ProtobufCBinaryData name, bool needs_entry,
-                                    struct err *err)
+/** Sets the operation's target. Set `needs_entry` if the operation fails its condition when the target is empty. A
+ *  missing target is created for any other operation, even a delete or a check for absence: only an existing structure
+ *  can keep out a concurrent put until the commit. */
+static enum mcomp_status set_target(struct transaction *t, struct operation *operation, enum resource_kind kind,
+                                    ProtobufCBinaryData name, bool needs_entry, struct err *err)
 {
     char text[RESOURCE_NAME_BYTES];
     struct target *target = t->targets;
-    while (target < t->targets + t->target_count && !(target->kind == kind && resource_names_are_equal(target->name, name)))
+    while (target < t->targets + t->target_count &&
+           !(target->kind == kind && resource_names_are_equal(target->name, name)))
         target++;
     if (target == t->targets + t->target_count) {
         if (resource_check_name(kind, name, text, err) != MCOMP_OK)
@@ -399,10 +431,15 @@ static bool set_change_reason(struct operation *operation)
             return require_version(operation, message->put->if_version);
         operation->reason = operation->change.step.if_present ? REASON(KEY_ABSENT) : REASON(KEY_PRESENT);
         return operation->change.step.if_present;
-    case KIND(DELETE): return message->delete_->condition_case && require_version(operation, message->delete_->if_version);
-    case KIND(INCREMENT): operation->reason = REASON(KEY_ABSENT); return message->increment->if_present;
-    case KIND(CHECK_KEY): return require_version(operation, message->check_key->version);
-    default: return false;
+    case KIND(DELETE):
+        return message->delete_->condition_case && require_version(operation, message->delete_->if_version);
+    case KIND(INCREMENT):
+        operation->reason = REASON(KEY_ABSENT);
+        return message->increment->if_present;
+    case KIND(CHECK_KEY):
+        return require_version(operation, message->check_key->version);
+    default:
+        return false;
     }
 }
 
@@ -413,32 +450,48 @@ static enum mcomp_status parse_change(struct transaction *t, struct operation *o
     enum mcomp_status status;
     operation->class = CLASS_CHANGE;
     switch (message->kind_case) {
-    case KIND(PUT): status = change_from_put(change, rpc_grid(t->rpc), message->put, err); break;
-    case KIND(DELETE): status = change_from_delete(change, message->delete_, err); break;
-    case KIND(INCREMENT): status = change_from_increment(change, message->increment, err); break;
-    case KIND(CHECK_KEY): status = change_from_check_key(change, message->check_key, err); break;
-    default: status = change_from_append_log(change, rpc_grid(t->rpc), message->append_log, err); break;
+    case KIND(PUT):
+        status = change_from_put(change, rpc_grid(t->rpc), message->put, err);
+        break;
+    case KIND(DELETE):
+        status = change_from_delete(change, message->delete_, err);
+        break;
+    case KIND(INCREMENT):
+        status = change_from_increment(change, message->increment, err);
+        break;
+    case KIND(CHECK_KEY):
+        status = change_from_check_key(change, message->check_key, err);
+        break;
+    default:
+        status = change_from_append_log(change, rpc_grid(t->rpc), message->append_log, err);
+        break;
     }
     if (status != MCOMP_OK)
         return status;
     if (change->step.want_before)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "return_previous is not available in Transact: call Get first, and set if_version");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "return_previous is not available in Transact: call Get first, and set if_version");
     const Mcomp__Api__V1__PutRequest *record = message == &t->record ? NULL : t->args.record;
     if (record && change->kind == RESOURCE_DICTIONARY && resource_names_are_equal(change->name, record->dictionary) &&
         bytes_equal((ProtobufCBinaryData){change->step.key_bytes, (uint8_t *)change->step.key}, record->key))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "its key is the idempotency_key: use a dictionary that holds only idempotency keys");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "its key is the idempotency_key: use a dictionary that holds only idempotency keys");
     return set_target(t, operation, change->kind, change->name, set_change_reason(operation), err);
 }
 
-static enum mcomp_status parse_job(struct transaction *t, struct operation *operation, const ProtobufCMessage *request, struct err *err)
+static enum mcomp_status parse_job(struct transaction *t, struct operation *operation, const ProtobufCMessage *request,
+                                   struct err *err)
 {
     operation->class = CLASS_JOB;
     operation->reason = REASON(JOB_LOST);
     enum mcomp_status status = job_change_parse(&operation->job, request, err);
-    return status == MCOMP_OK ? set_target(t, operation, RESOURCE_QUEUE, operation->job.queue, !operation->job.creates_queue, err) : status;
+    return status == MCOMP_OK
+               ? set_target(t, operation, RESOURCE_QUEUE, operation->job.queue, !operation->job.creates_queue, err)
+               : status;
 }
 
-static enum mcomp_status parse_range(const struct transaction *t, struct operation *operation, struct range range, struct err *err)
+static enum mcomp_status parse_range(const struct transaction *t, struct operation *operation, struct range range,
+                                     struct err *err)
 {
     operation->class = CLASS_RANGE;
     operation->reason = REASON(BYTES_MISMATCH);
@@ -462,21 +515,33 @@ static enum mcomp_status parse_operation(struct transaction *t, struct operation
 {
     const Mcomp__Api__V1__Operation *message = operation->message;
     switch (message->kind_case) {
-    case KIND(READ): return parse_range(t, operation, RANGE_OF(message->read, message->read->length), err);
-    case KIND(WRITE): return parse_range(t, operation, RANGE_OF(message->write, message->write->data.len), err);
-    case KIND(FETCH_ADD): return parse_range(t, operation, RANGE_OF(message->fetch_add, sizeof(uint64_t)), err);
-    case KIND(CHECK_BYTES): return parse_range(t, operation, RANGE_OF(message->check_bytes, message->check_bytes->expected.len), err);
+    case KIND(READ):
+        return parse_range(t, operation, RANGE_OF(message->read, message->read->length), err);
+    case KIND(WRITE):
+        return parse_range(t, operation, RANGE_OF(message->write, message->write->data.len), err);
+    case KIND(FETCH_ADD):
+        return parse_range(t, operation, RANGE_OF(message->fetch_add, sizeof(uint64_t)), err);
+    case KIND(CHECK_BYTES):
+        return parse_range(t, operation, RANGE_OF(message->check_bytes, message->check_bytes->expected.len), err);
     case KIND(PUT):
     case KIND(DELETE):
     case KIND(INCREMENT):
     case KIND(CHECK_KEY):
-    case KIND(APPEND_LOG): return parse_change(t, operation, err);
-    case KIND(PUT_JOB): return parse_job(t, operation, &message->put_job->base, err);
-    case KIND(FINISH_JOB): return parse_job(t, operation, &message->finish_job->base, err);
-    case KIND(RETRY_JOB): return parse_job(t, operation, &message->retry_job->base, err);
-    case KIND(CHECK_LOCK): return parse_lock_check(operation, err);
-    case KIND(GET): return err_set(err, MCOMP_INVALID_ARGUMENT, "get is not available in Transact: call Get first, and add a check_key with its version");
-    default: return err_set(err, MCOMP_INVALID_ARGUMENT, "the operation is empty: set one of its fields");
+    case KIND(APPEND_LOG):
+        return parse_change(t, operation, err);
+    case KIND(PUT_JOB):
+        return parse_job(t, operation, &message->put_job->base, err);
+    case KIND(FINISH_JOB):
+        return parse_job(t, operation, &message->finish_job->base, err);
+    case KIND(RETRY_JOB):
+        return parse_job(t, operation, &message->retry_job->base, err);
+    case KIND(CHECK_LOCK):
+        return parse_lock_check(operation, err);
+    case KIND(GET):
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "get is not available in Transact: call Get first, and add a check_key with its version");
+    default:
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the operation is empty: set one of its fields");
     }
 }
 
@@ -497,14 +562,17 @@ static enum mcomp_status check_totals(const struct transaction *t, uint64_t *rea
         written_bytes += operation->message->kind_case == KIND(WRITE) ? operation->range.length : 0;
     }
     if (on_structures > STRUCTURE_OPERATIONS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction has %zu operations on dictionaries, queues and logs: use at most %u", on_structures,
-                       STRUCTURE_OPERATIONS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the transaction has %zu operations on dictionaries, queues and logs: use at most %u",
+                       on_structures, STRUCTURE_OPERATIONS_MAX);
     if (t->args.count - on_structures > BYTE_OPERATIONS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction has %zu operations on bytes and locks: use at most %u", t->args.count - on_structures,
-                       BYTE_OPERATIONS_MAX);
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the transaction has %zu operations on bytes and locks: use at most %u",
+                       t->args.count - on_structures, BYTE_OPERATIONS_MAX);
     uint32_t bytes_max = range_transfer_bytes_max(t->rpc);
     if (*read_bytes > bytes_max || written_bytes > bytes_max)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction reads %" PRIu64 " bytes and writes %" PRIu64 ": keep each at or below %" PRIu32,
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the transaction reads %" PRIu64 " bytes and writes %" PRIu64 ": keep each at or below %" PRIu32,
                        *read_bytes, written_bytes, bytes_max);
     return MCOMP_OK;
 }
@@ -527,7 +595,8 @@ static bool parse_operations(struct transaction *t)
 
 /* ---- starting ---- */
 
-/** Obtains all memory that the results need, so that nothing can fail after the commit. Returns false if there is none. */
+/** Obtains all memory that the results need, so that nothing can fail after the commit. Returns false if there is
+ *  none. */
 static bool allocate_results(struct transaction *t, uint64_t read_bytes)
 {
     uint8_t *data = rpc_alloc_buffer(t->rpc, read_bytes);
@@ -543,7 +612,8 @@ static bool allocate_results(struct transaction *t, uint64_t read_bytes)
         operation->read.data = (ProtobufCBinaryData){operation->range.length, data};
         data += operation->range.length;
     }
-    return rpc_reserve_response(t->args.responder ? t->args.responder : t->rpc, read_bytes + (t->count + 2) * RESULT_BYTES_MAX);
+    return rpc_reserve_response(t->args.responder ? t->args.responder : t->rpc,
+                                read_bytes + (t->count + 2) * RESULT_BYTES_MAX);
 }
 
 static void clear_txn(void *arg)
@@ -574,8 +644,10 @@ void transaction_run(struct rpc *rpc, const struct transaction_args *args)
     uint64_t read_bytes;
     struct err err;
     if (args->count > STRUCTURE_OPERATIONS_MAX + BYTE_OPERATIONS_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "the transaction has %zu operations: use at most %u on dictionaries, queues and logs, and %u on bytes and locks",
-                 args->count, STRUCTURE_OPERATIONS_MAX, BYTE_OPERATIONS_MAX);
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "the transaction has %zu operations: use at most %u on dictionaries, queues and logs, and %u on bytes and locks",
+            args->count, STRUCTURE_OPERATIONS_MAX, BYTE_OPERATIONS_MAX);
         return;
     }
     struct transaction *t = create_transaction(rpc, args);

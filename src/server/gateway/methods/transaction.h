@@ -11,18 +11,19 @@ struct transaction_args {
     size_t count;
     bool is_single; /* the only operation is the whole request, so errors do not give its index */
 
-    /** An idempotency record to store with the operations, or NULL. It is a put with if_absent, in a dictionary that must not be a cache. It has no result. If
-     *  its key exists, the failed condition has the index `count`. */
+    /** An idempotency record to store with the operations, or NULL. It is a put with if_absent, in a dictionary that
+     *  must not be a cache. It has no result. If its key exists, the failed condition has the index `count`. */
     const Mcomp__Api__V1__PutRequest *record;
 
-    struct rpc *responder; /* if the call is nested: the call that will send the results, and must reserve memory for them */
+    /* if the call is nested: the call that will send the results, and must reserve memory for them */
+    struct rpc *responder;
 
     /** Receives the outcome, committed or not, and must finish the call. */
     void (*done)(struct rpc *rpc, const Mcomp__Api__V1__TransactResponse *response);
 };
 
-/** Validates and runs the operations, opening, following and growing their resources as needed. Calls args->done, or fails the call. Copies *args; what it
- *  points to must live as long as the call. */
+/** Validates and runs the operations, opening, following and growing their resources as needed. Calls args->done, or
+ *  fails the call. Copies *args; what it points to must live as long as the call. */
 void transaction_run(struct rpc *rpc, const struct transaction_args *args);
 
 #endif

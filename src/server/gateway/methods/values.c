@@ -27,7 +27,8 @@ enum mcomp_status value_from_message(struct mcomp_value *value, const Mcomp__Api
         *value = mcomp_real(message->real);
         return MCOMP_OK;
     default:
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "value is required: set one of its fields data, text, integer, real and json");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "value is required: set one of its fields data, text, integer, real and json");
     }
 }
 
@@ -56,7 +57,8 @@ Mcomp__Api__V1__Value *value_to_message(Mcomp__Api__V1__Value *message, const st
     return message;
 }
 
-enum mcomp_status key_from_fields(ProtobufCBinaryData *key, const char *name, ProtobufCBinaryData text, ProtobufCBinaryData binary, struct err *err)
+enum mcomp_status key_from_fields(ProtobufCBinaryData *key, const char *name, ProtobufCBinaryData text,
+                                  ProtobufCBinaryData binary, struct err *err)
 {
     if (text.len && binary.len)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s and binary_%s are both set: set only one", name, name);

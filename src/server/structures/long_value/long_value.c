@@ -19,16 +19,21 @@ uint64_t long_value_max_bytes(const struct node *node)
 enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref, struct err *err)
 {
     if (ref->bytes == 0 || ref->bytes > DICT_LONG_BYTES_MAX)
-        return err_set(err, MCOMP_DATA_LOSS, "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
+        return err_set(err, MCOMP_DATA_LOSS,
+                       "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
     if (ref->bytes > long_value_max_bytes(node))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
-                       " is too small: use 2MiB or more", ref->bytes, node->max_message);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
+                       " is too small: use 2MiB or more",
+                       ref->bytes, node->max_message);
     return MCOMP_OK;
 }
 
 void long_value_set_missing(struct err *err)
 {
-    (void)err_set(err, MCOMP_DATA_LOSS, "a part of the value is missing: a program wrote over it. Put or remove the key, or restore a snapshot");
+    (void)err_set(
+        err, MCOMP_DATA_LOSS,
+        "a part of the value is missing: a program wrote over it. Put or remove the key, or restore a snapshot");
 }
 
 /* ---- storing and removing ---- */
@@ -37,11 +42,13 @@ static enum dict_status change_piece(struct long_block_op *block, const uint8_t 
 {
     struct dict_step_result answer;
     block->step.hash = block->lookup.hash;
-    return dict_eval_step(bytes, block->lookup.dict.generation, &block->step, block->lookup.now_us, &block->change, &answer);
+    return dict_eval_step(bytes, block->lookup.dict.generation, &block->step, block->lookup.now_us, &block->change,
+                          &answer);
 }
 
-static enum segment_outcome execute_piece_step(const struct executor *executor, const struct structure_ref *structure, const struct dict_piece *piece,
-                                               enum dict_step_kind kind, const struct dict_value *value, bool *is_full, struct err *err)
+static enum segment_outcome execute_piece_step(const struct executor *executor, const struct structure_ref *structure,
+                                               const struct dict_piece *piece, enum dict_step_kind kind,
+                                               const struct dict_value *value, bool *is_full, struct err *err)
 {
     struct long_block_op block;
     struct structure_time time;
@@ -53,17 +60,20 @@ static enum segment_outcome execute_piece_step(const struct executor *executor, 
     block.lookup.now_us = time.now_us;
     block.operate = change_piece;
     block.writes = true;
-    block.step = (struct dict_step){.kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
+    block.step = (struct dict_step){
+        .kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
     block.lookup.entry_bytes = dict_step_bytes(&block.step);
     outcome = long_block_execute(&block);
     *is_full = outcome == SEGMENT_DONE && block.status == DICT_NO_SPACE;
     return outcome;
 }
 
-void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *removed)
+void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner,
+                       const struct dict_long_ref *removed)
 {
     static const struct dict_value none = {.type = DICT_DATA};
-    uint32_t bytes = removed->bytes < DICT_LONG_BYTES_MAX ? removed->bytes : DICT_LONG_BYTES_MAX; /* The length may be damaged. */
+    /* The length may be damaged. */
+    uint32_t bytes = removed->bytes < DICT_LONG_BYTES_MAX ? removed->bytes : DICT_LONG_BYTES_MAX;
     enum segment_outcome outcome = SEGMENT_DONE;
     struct err err;
     bool is_full;
@@ -73,8 +83,9 @@ void long_value_remove(const struct executor *executor, const struct structure_r
     }
 }
 
-enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure, uint64_t id, uint64_t owner,
-                                      const struct dict_value *value, struct long_value *stored, bool *is_full, struct err *err)
+enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
+                                      uint64_t id, uint64_t owner, const struct dict_value *value,
+                                      struct long_value *stored, bool *is_full, struct err *err)
 {
     struct dict dict;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
@@ -82,8 +93,11 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
         return outcome;
     uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     if (dict.cache && value->bytes > structure->length / 2) {
-        (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64 ", half of its size: "
-                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, structure->length / 2);
+        (void)err_set(err, MCOMP_FAILED_PRECONDITION,
+                      "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64
+                      ", half of its size: "
+                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache",
+                      value->bytes, structure->length / 2);
         return SEGMENT_UNDONE;
     }
     if (!dict.has_pieces)
@@ -94,7 +108,8 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
         return dict_lookup_report_full(executor, structure, &dict);
     for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
         const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
-        const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i), value->data + (uint64_t)i * DICT_PIECE_BYTES};
+        const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i),
+                                        value->data + (uint64_t)i * DICT_PIECE_BYTES};
         outcome = execute_piece_step(executor, structure, &piece, DICT_PUT, &part, is_full, err);
     }
     return outcome;
@@ -115,8 +130,9 @@ static enum dict_status read_piece(struct long_block_op *block, const uint8_t *b
     return status;
 }
 
-enum segment_outcome long_value_read(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint64_t owner,
-                                     const struct dict_long_ref *ref, uint8_t *bytes, bool *is_complete, struct err *err)
+enum segment_outcome long_value_read(const struct executor *executor, const struct structure_ref *structure,
+                                     const struct dict *dict, uint64_t owner, const struct dict_long_ref *ref,
+                                     uint8_t *bytes, bool *is_complete, struct err *err)
 {
     struct long_block_op block;
     enum segment_outcome outcome = SEGMENT_DONE;
@@ -134,9 +150,9 @@ enum segment_outcome long_value_read(const struct executor *executor, const stru
 }
 
 /** Loads the long value that *value refers to into the arena, and makes *value point to it. */
-static enum segment_outcome load_value(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
-                                       struct dict_value *value,
-                                  bool *is_complete, struct err *err)
+static enum segment_outcome load_value(const struct executor *executor, const struct structure_ref *structure,
+                                       const void *key, uint32_t key_bytes, struct dict_value *value, bool *is_complete,
+                                       struct err *err)
 {
     const struct dict_long_ref ref = long_value_ref(value);
     uint32_t before = value->bytes - (uint32_t)sizeof ref; /* A job has a header before the reference. */
@@ -152,14 +168,16 @@ static enum segment_outcome load_value(const struct executor *executor, const st
         return SEGMENT_UNDONE;
     }
     memcpy(bytes, value->data, before);
-    outcome = long_value_read(executor, structure, &dict, dict_hash(&dict, key, key_bytes), &ref, bytes + before, is_complete, err);
+    outcome = long_value_read(executor, structure, &dict, dict_hash(&dict, key, key_bytes), &ref, bytes + before,
+                              is_complete, err);
     if (outcome == SEGMENT_DONE && *is_complete)
         *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + ref.bytes, bytes};
     return outcome;
 }
 
-enum segment_outcome long_value_fetch(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
-                                      struct dictionary_value *value, bool *found, struct err *err)
+enum segment_outcome long_value_fetch(const struct executor *executor, const struct structure_ref *structure,
+                                      const void *key, uint32_t key_bytes, struct dictionary_value *value, bool *found,
+                                      struct err *err)
 {
     uint64_t missing = 0;
     while (*found && dict_value_is_long(&value->entry.value)) {
@@ -169,7 +187,8 @@ enum segment_outcome long_value_fetch(const struct executor *executor, const str
             long_value_set_missing(err);
             return SEGMENT_UNDONE;
         }
-        enum segment_outcome outcome = load_value(executor, structure, key, key_bytes, &value->entry.value, &is_complete, err);
+        enum segment_outcome outcome =
+            load_value(executor, structure, key, key_bytes, &value->entry.value, &is_complete, err);
         if (outcome == SEGMENT_DONE && !is_complete)
             outcome = dictionary_get(executor, structure, key, key_bytes, value, found, err);
         if (outcome != SEGMENT_DONE)

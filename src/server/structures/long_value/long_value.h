@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Stores, reads and removes the pieces of long values (core/structures/dict_long.h). Each piece is a separate transaction. A crash in between leaves
- *  unreferenced pieces, which are discarded when space is freed in their blocks. */
+/** Stores, reads and removes the pieces of long values (core/structures/dict_long.h). Each piece is a separate
+ *  transaction. A crash in between leaves unreferenced pieces, which are discarded when space is freed in their
+ *  blocks. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_H
 
@@ -13,29 +14,38 @@ uint64_t long_value_max_bytes(const struct node *node);
 /** A long value whose pieces have been stored. */
 struct long_value {
     struct dict_long_ref ref; /* Reference that the entry stores instead of the value. Its id is 0 if there is none. */
-    uint64_t owner;         /* Hash of the entry's key. */
+    uint64_t owner;           /* Hash of the entry's key. */
 };
 
-/** Stores the pieces of a value under a claimed id. Sets *is_full if they do not all fit. Sets *stored before the first piece, so that the caller can clean
- *  up. Workers only. */
-MUST_CHECK enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure, uint64_t id, uint64_t owner,
-                                                 const struct dict_value *value, struct long_value *stored, bool *is_full, struct err *err);
+/** Stores the pieces of a value under a claimed id. Sets *is_full if they do not all fit. Sets *stored before the first
+ *  piece, so that the caller can clean up. Workers only. */
+MUST_CHECK enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
+                                                 uint64_t id, uint64_t owner, const struct dict_value *value,
+                                                 struct long_value *stored, bool *is_full, struct err *err);
 
-/** Removes the pieces of an unreferenced value. If the node is frozen, they remain until space is freed in their blocks. */
-void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *removed);
+/** Removes the pieces of an unreferenced value. If the node is frozen, they remain until space is freed in their
+ *  blocks. */
+void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner,
+                       const struct dict_long_ref *removed);
 
-/** Copies a long value into `bytes`. Sets *is_complete to false if a piece is missing, which means that the entry has changed or is damaged. */
-MUST_CHECK enum segment_outcome long_value_read(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint64_t owner,
-                                                const struct dict_long_ref *ref, uint8_t *bytes, bool *is_complete, struct err *err);
+/** Copies a long value into `bytes`. Sets *is_complete to false if a piece is missing, which means that the entry has
+ *  changed or is damaged. */
+MUST_CHECK enum segment_outcome long_value_read(const struct executor *executor, const struct structure_ref *structure,
+                                                const struct dict *dict, uint64_t owner,
+                                                const struct dict_long_ref *ref, uint8_t *bytes, bool *is_complete,
+                                                struct err *err);
 
 /** Checks that a reference has a valid length, and that this node can send a value that long. */
-MUST_CHECK enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref, struct err *err);
+MUST_CHECK enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref,
+                                              struct err *err);
 
 /** Sets *err to DATA_LOSS for a referenced value with a missing piece. */
 void long_value_set_missing(struct err *err);
 
-/** If dictionary_get() has found a long value, loads it into the arena. If the entry changes meanwhile, *value and *found describe its new state. */
-MUST_CHECK enum segment_outcome long_value_fetch(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
-                                                 struct dictionary_value *value, bool *found, struct err *err);
+/** If dictionary_get() has found a long value, loads it into the arena. If the entry changes meanwhile, *value and
+ *  *found describe its new state. */
+MUST_CHECK enum segment_outcome long_value_fetch(const struct executor *executor, const struct structure_ref *structure,
+                                                 const void *key, uint32_t key_bytes, struct dictionary_value *value,
+                                                 bool *found, struct err *err);
 
 #endif

@@ -3,8 +3,8 @@
 
 #include "base/test_defects.h"
 
-void long_block_init(struct long_block_op *block, const struct executor *executor, const struct structure_ref *structure, const struct dict_piece *piece,
-                     struct err *err)
+void long_block_init(struct long_block_op *block, const struct executor *executor,
+                     const struct structure_ref *structure, const struct dict_piece *piece, struct err *err)
 {
     block->lookup = (struct dict_lookup){.executor = executor, .structure = structure, .err = err, .piece = piece};
     block->writes = false;
@@ -28,7 +28,8 @@ static enum step_result run_operation(struct segment_step *step, const uint8_t *
     if (block->status == DICT_DAMAGED || block->lookup.is_full)
         return STEP_NOTHING;
     for (uint32_t i = 0; block->writes && block->status == DICT_DONE && i < change->store_count; i++)
-        step->store[step->store_count++] = (struct step_store){(uint64_t)(at - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
+        step->store[step->store_count++] = (struct step_store){(uint64_t)(at - bytes) + change->store[i].at,
+                                                               change->store[i].bytes, change->store[i].data};
     return STEP_DONE;
 }
 
@@ -41,8 +42,10 @@ enum segment_outcome long_block_execute(struct long_block_op *block)
         enum segment_outcome outcome = dict_lookup_find(lookup);
         if (outcome != SEGMENT_DONE)
             return outcome;
-        struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, false}}, .store_bytes = block->writes ? sizeof block->change : 0,
-                                    .run = run_operation, .arg = block};
+        struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, false}},
+                                    .store_bytes = block->writes ? sizeof block->change : 0,
+                                    .run = run_operation,
+                                    .arg = block};
         step.span_count = 1 + dict_lookup_spans(lookup, step.span + 1, block->writes);
         struct segment_items items = {.step = &step};
         lookup->moved = lookup->is_full = false;
@@ -66,7 +69,8 @@ static bool try_optimistic(struct long_block_op *block, const struct dict *dict)
     uint64_t hash = lookup->is_owner ? lookup->piece->owner : dict_piece_hash(dict, lookup->piece);
     struct optimistic_source source = {segment, lookup->structure->offset, &glance};
     uint32_t number;
-    const uint8_t *bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &number);
+    const uint8_t *bytes =
+        structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &number);
     if (!bytes)
         return false;
     block->lookup.hash = hash;

@@ -8,11 +8,12 @@
 
 #define CLAIMS_MAX 256u /* Exceeds the number of threads, so a slot is always free. */
 
-/* Distance between the ids of a claim: the fractional bits of the square root of 2. The upper half of an id selects the hash slots of the value's pieces, and
- * one slot holds only 16 pieces, so the values of one transaction need ids that are far apart. */
+/* Distance between the ids of a claim: the fractional bits of the square root of 2. The upper half of an id selects the
+ * hash slots of the value's pieces, and one slot holds only 16 pieces, so the values of one transaction need ids that
+ * are far apart. */
 #define ID_STRIDE UINT64_C(0x6a09e667f3bcc909)
 #define ID_STRIDE_INVERSE UINT64_C(0xef168d52208d9539)
-_Static_assert(ID_STRIDE * ID_STRIDE_INVERSE == 1, "modulo 2^64");
+_Static_assert(ID_STRIDE *ID_STRIDE_INVERSE == 1, "modulo 2^64");
 
 static _Atomic uint64_t claims[CLAIMS_MAX]; /* First id of each claim, or 0 for a free slot. */
 
@@ -25,7 +26,8 @@ struct long_claim long_claim_acquire(void)
 {
     uint64_t id = 0;
     while (has_id(id, 0))
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
+        /* Such a short request cannot fail after boot. */
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);
     for (uint32_t i = 0;; i = (i + 1) % CLAIMS_MAX) {
         uint64_t none = 0;
         if (atomic_compare_exchange_strong(&claims[i], &none, id))

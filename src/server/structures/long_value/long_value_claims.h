@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Claims on the ids of long values that are being stored. They protect the pieces from garbage collection until an entry refers to them. */
+/** Claims on the ids of long values that are being stored. They protect the pieces from garbage collection until an
+ *  entry refers to them. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_CLAIMS_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_CLAIMS_H
 

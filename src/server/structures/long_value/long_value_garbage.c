@@ -34,7 +34,8 @@ static enum dict_status drop_owner(struct long_block_op *block, const uint8_t *b
     return dict_drop_owner(bytes, block->lookup.piece, block->lookup.now_us / 1000, &block->change);
 }
 
-static void init_owner_lookup(struct long_block_op *block, const struct dict_lookup *lookup, const struct dict_piece *piece)
+static void init_owner_lookup(struct long_block_op *block, const struct dict_lookup *lookup,
+                              const struct dict_piece *piece)
 {
     long_block_init(block, lookup->executor, lookup->structure, piece, lookup->err);
     block->lookup.is_owner = true;
@@ -50,12 +51,15 @@ static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const
     return long_block_execute(&block);
 }
 
-/** Checks whether no entry refers to the piece's long value. An expired entry is removed first, because the clock may go back after a reboot. */
-static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece, bool *is_garbage)
+/** Checks whether no entry refers to the piece's long value. An expired entry is removed first, because the clock may
+ *  go back after a reboot. */
+static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece,
+                                          bool *is_garbage)
 {
     struct long_block_op block;
     *is_garbage = false;
-    if (long_id_is_claimed(piece->id)) /* Check the claim first: the entry that refers to the value may be stored at any time. */
+    /* Check the claim first: the entry that refers to the value may be stored at any time. */
+    if (long_id_is_claimed(piece->id))
         return SEGMENT_DONE;
     init_owner_lookup(&block, lookup, piece);
     block.operate = find_owner;
@@ -82,7 +86,8 @@ static enum dict_status find_job(struct long_block_op *block, const uint8_t *byt
     return dict_get(bytes, 0, block->lookup.hash, key, sizeof key, 0, &entry);
 }
 
-/** Checks whether a job that has a record is gone. It then stays gone: records are stored together with their job, and numbers are never reused. */
+/** Checks whether a job that has a record is gone. It then stays gone: records are stored together with their job, and
+ *  numbers are never reused. */
 static enum segment_outcome check_job_gone(const struct dict_lookup *lookup, uint64_t number, bool *is_gone)
 {
     struct long_block_op block;
@@ -96,12 +101,14 @@ static enum segment_outcome check_job_gone(const struct dict_lookup *lookup, uin
     return outcome;
 }
 
-enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
+enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
+                                       struct long_garbage *garbage)
 {
     const struct executor *executor = lookup->executor;
     uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block), jobs[DICT_BLOCK_PIECES_MAX];
     uint32_t job_count = 0;
-    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE || !dict_block_has_pieces(copy))
         return outcome;
     outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
@@ -130,7 +137,8 @@ enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_
     return outcome;
 }
 
-enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count)
+enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed,
+                                               uint32_t count)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Garbage collection of long values, and of a queue's records (job_records.h). dict_lookup.c runs it before it frees space in a block. */
+/** Garbage collection of long values, and of a queue's records (job_records.h). dict_lookup.c runs it before it frees
+ *  space in a block. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_GARBAGE_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_GARBAGE_H
 
@@ -11,11 +12,13 @@ struct long_garbage {
     uint32_t count;
 };
 
-/** Adds the unreferenced values and the removed jobs that have pieces in this block to the list. `copy` is scratch space. */
-MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
-                                                  struct long_garbage *garbage);
+/** Adds the unreferenced values and the removed jobs that have pieces in this block to the list. `copy` is scratch
+ *  space. */
+MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block,
+                                                  uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage);
 
 /** Evicts the entries of a cache that refer to these pieces. */
-MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count);
+MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup,
+                                                          const struct dict_piece *needed, uint32_t count);
 
 #endif

@@ -8,14 +8,14 @@
 #include "core/structures/dict.h"
 
 struct long_refs {
-    bool needs_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
-    bool is_unused;         /* Out: the step succeeded without storing its value, because its job's key was in use. */
-    struct dict_long_ref loaded;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
+    bool needs_worker; /* Out: the step did nothing, because only a worker may handle long values. */
+    bool is_unused;    /* Out: the step succeeded without storing its value, because its job's key was in use. */
+    struct dict_long_ref loaded; /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
-    struct dict_long_ref needed;  /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
+    struct dict_long_ref needed; /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
     struct dict_long_ref removed; /* Out: the value that the step replaces or removes. Id 0 if none. */
-    uint64_t owner;          /* Out: hash of the step's key. */
-    uint64_t missing;        /* Id of the last value that failed to load because a piece was missing. */
+    uint64_t owner;               /* Out: hash of the step's key. */
+    uint64_t missing;             /* Id of the last value that failed to load because a piece was missing. */
 };
 
 /** Returns the reference at the end of a stored long value. */
@@ -26,9 +26,10 @@ static inline struct dict_long_ref long_value_ref(const struct dict_value *value
     return ref;
 }
 
-/** Records the long values of a step. `value` is the value that the step returns, or NULL; a reference is replaced by the loaded value. Returns false if the
- *  step cannot proceed yet. */
-static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long_ref *removed)
+/** Records the long values of a step. `value` is the value that the step returns, or NULL; a reference is replaced by
+ *  the loaded value. Returns false if the step cannot proceed yet. */
+static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value,
+                                    const struct dict_long_ref *removed)
 {
     bool is_long = value && dict_value_is_long(value);
     refs->removed = *removed;

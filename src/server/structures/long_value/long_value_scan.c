@@ -26,9 +26,9 @@ struct scan_state {
     struct dictionary_run run;
     struct sorted_entry *listed; /* Entries of the current run, in the arena. */
     uint32_t count;
-    uint64_t from;         /* Sort key of the next entry to visit. */
-    uint64_t bytes;        /* Total size of the entries visited. */
-    uint64_t block_bytes;  /* Total size of the blocks read. */
+    uint64_t from;        /* Sort key of the next entry to visit. */
+    uint64_t bytes;       /* Total size of the entries visited. */
+    uint64_t block_bytes; /* Total size of the blocks read. */
 };
 
 static void collect_entry(void *arg, uint64_t hash, const struct dict_entry *entry)
@@ -36,7 +36,8 @@ static void collect_entry(void *arg, uint64_t hash, const struct dict_entry *ent
     struct scan_state *scan = arg;
     uint32_t slot = dict_slot(&scan->run.dict, hash);
     uint64_t order = dict_scan_position(&scan->run.dict, hash);
-    if (slot >= scan->run.slot && slot < scan->run.until && order >= scan->from && scan->count < DICT_BLOCK_ENTRIES_MAX &&
+    if (slot >= scan->run.slot && slot < scan->run.until && order >= scan->from &&
+        scan->count < DICT_BLOCK_ENTRIES_MAX &&
         dict_entry_has_prefix(entry, scan->options->prefix, scan->options->prefix_bytes))
         scan->listed[scan->count++] = (struct sorted_entry){order, *entry};
 }
@@ -58,10 +59,12 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
     struct dictionary_value value = {.entry = *entry};
     bool found = true;
     if (dict_value_is_long(&entry->value) && !scan->options->only_keys) {
-        enum segment_outcome outcome = long_value_fetch(scan->executor, scan->structure, entry->key, entry->key_bytes, &value, &found, scan->err);
+        enum segment_outcome outcome =
+            long_value_fetch(scan->executor, scan->structure, entry->key, entry->key_bytes, &value, &found, scan->err);
         if (outcome != SEGMENT_DONE || !found)
             return outcome;
-        if (value.entry.value.data == value.bytes) { /* The entry now has a short value, which must be copied into the arena. */
+        /* The entry now has a short value, which must be copied into the arena. */
+        if (value.entry.value.data == value.bytes) {
             uint8_t *copy = arena_alloc(scan->executor->arena, value.entry.value.bytes + 1);
             if (!copy)
                 return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -71,16 +74,20 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
         value.entry.key_bytes = entry->key_bytes;
     }
     scan->bytes += value.entry.key_bytes + value.entry.value.bytes;
-    return scan->visit(scan->arg, &value.entry) ? SEGMENT_DONE : fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    return scan->visit(scan->arg, &value.entry) ? SEGMENT_DONE
+                                                : fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
 }
 
 /** Returns the minimum number of bytes that the entry adds to the reply. */
 static uint64_t reply_bytes(const struct scan_state *scan, const struct dict_entry *entry)
 {
-    return entry->key_bytes + (dict_value_is_long(&entry->value) && !scan->options->only_keys ? long_value_ref(&entry->value).bytes : entry->value.bytes);
+    return entry->key_bytes + (dict_value_is_long(&entry->value) && !scan->options->only_keys
+                                   ? long_value_ref(&entry->value).bytes
+                                   : entry->value.bytes);
 }
 
-/** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error occurred. */
+/** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error
+ *  occurred. */
 static bool visit_run(struct scan_state *scan, enum segment_outcome *outcome)
 {
     uint64_t most = long_value_max_bytes(scan->executor->node);
@@ -88,8 +95,10 @@ static bool visit_run(struct scan_state *scan, enum segment_outcome *outcome)
         qsort(scan->listed, scan->count, sizeof *scan->listed, compare_order);
     for (uint32_t i = 0; i < scan->count; i++) {
         const struct sorted_entry *one = &scan->listed[i];
-        bool is_next = i == 0 || one->order != one[-1].order; /* The cursor cannot separate entries with equal sort keys. */
-        if (is_next && scan->bytes > 0 && (scan->bytes >= SCAN_BYTES || scan->bytes + reply_bytes(scan, &one->entry) > most)) {
+        /* The cursor cannot separate entries with equal sort keys. */
+        bool is_next = i == 0 || one->order != one[-1].order;
+        if (is_next && scan->bytes > 0 &&
+            (scan->bytes >= SCAN_BYTES || scan->bytes + reply_bytes(scan, &one->entry) > most)) {
             scan->from = one->order;
             return false;
         }
@@ -117,15 +126,24 @@ static enum segment_outcome read_run(struct scan_state *scan)
     return outcome;
 }
 
-enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
-                                     const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err)
+enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure,
+                                     uint64_t now_ms, uint64_t *from, const struct dict_scan_options *options,
+                                     dict_visit_entry *visit, void *arg, struct err *err)
 {
-    struct scan_state scan = {.executor = executor, .structure = structure, .now_ms = now_ms, .options = options, .visit = visit, .arg = arg, .err = err,
-                                .from = dict_swap_cursor(*from)};
+    struct scan_state scan = {.executor = executor,
+                              .structure = structure,
+                              .now_ms = now_ms,
+                              .options = options,
+                              .visit = visit,
+                              .arg = arg,
+                              .err = err,
+                              .from = dict_swap_cursor(*from)};
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &scan.run.dict, err);
     uint64_t end = dict_position_of_slot(&scan.run.dict, scan.run.dict.slots);
     bool has_room = true;
-    for (unsigned runs = 0; outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from < end; runs++) {
+    for (unsigned runs = 0;
+         outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from < end;
+         runs++) {
         scan.run.slot = (uint32_t)dict_slot_of_position(&scan.run.dict, scan.from);
         outcome = read_run(&scan);
         has_room = outcome == SEGMENT_DONE && visit_run(&scan, &outcome) && scan.block_bytes < DICT_SCAN_BLOCK_BYTES;

@@ -30,7 +30,8 @@ static enum segment_outcome fail_memory(struct err *err)
 }
 
 /** Loads the long value that a step returns, and enlarges the answer and the reply for it. */
-static enum segment_outcome prepare_answer(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
+static enum segment_outcome prepare_answer(const struct executor *executor, struct reply *reply, struct step_txn *txn,
+                                           struct step *step, struct err *err)
 {
     struct long_refs *refs = &step->refs;
     const struct dict_long_ref needed = refs->needed;
@@ -38,11 +39,13 @@ static enum segment_outcome prepare_answer(const struct executor *executor, stru
     bool is_complete;
     if (long_value_check(executor->node, &needed, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    uint32_t more = needed.bytes - (refs->loaded.id ? refs->loaded.bytes : 0); /* Wraps around if the new value is shorter. */
+    /* Wraps around if the new value is shorter. */
+    uint32_t more = needed.bytes - (refs->loaded.id ? refs->loaded.bytes : 0);
     step->answer_bytes += more;
     txn->answer_bytes += more;
     if (txn->answer_bytes > executor->node->max_message) {
-        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction would return more than max_message = %" PRIu64 " bytes: make it smaller",
+        (void)err_set(err, MCOMP_INVALID_ARGUMENT,
+                      "the transaction would return more than max_message = %" PRIu64 " bytes: make it smaller",
                       executor->node->max_message);
         return SEGMENT_UNDONE;
     }
@@ -76,11 +79,14 @@ static enum segment_outcome execute_once(const struct executor *executor, struct
         return multi_step_execute(executor, txn, err);
     if (txn->steps->dict.kind == DICT_CLEAR)
         return dict_clear_execute(executor, txn, err);
-    return (txn->steps->job.kind ? job_queue_execute : txn->steps->dict.kind == DICT_APPEND ? event_log_append : dictionary_execute)(executor, txn, err);
+    return (txn->steps->job.kind                   ? job_queue_execute
+            : txn->steps->dict.kind == DICT_APPEND ? event_log_append
+                                                   : dictionary_execute)(executor, txn, err);
 }
 
 /** Executes the transaction, repeating it until all long values that it returns are loaded. */
-static enum segment_outcome execute_and_load(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_and_load(const struct executor *executor, struct reply *reply, struct step_txn *txn,
+                                             struct err *err)
 {
     for (;;) {
         enum segment_outcome outcome = execute_once(executor, txn, err);
@@ -111,11 +117,14 @@ static struct dict_value *value_of(struct step *step)
 
 static bool is_long(struct step *step)
 {
-    return value_of(step)->bytes > DICT_VALUE_BYTES_MAX && step->dict.kind != DICT_APPEND; /* Logs store long entries inline. */
+    /* Logs store long entries inline. */
+    return value_of(step)->bytes > DICT_VALUE_BYTES_MAX && step->dict.kind != DICT_APPEND;
 }
 
-/** Computes the hash of the key that will own the value. A job reserves its number here, because each piece records its owner. */
-static enum segment_outcome choose_owner(const struct executor *executor, struct step *step, uint64_t *owner, struct err *err)
+/** Computes the hash of the key that will own the value. A job reserves its number here, because each piece records its
+ *  owner. */
+static enum segment_outcome choose_owner(const struct executor *executor, struct step *step, uint64_t *owner,
+                                         struct err *err)
 {
     const struct structure_ref *structure = &step->structure;
     uint8_t key[JOBS_KEY_BYTES];
@@ -132,7 +141,8 @@ static enum segment_outcome choose_owner(const struct executor *executor, struct
 }
 
 /** Stores the pieces of the step's value, and replaces the value with a reference to them. */
-static enum segment_outcome store_pieces(const struct executor *executor, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
+static enum segment_outcome store_pieces(const struct executor *executor, struct step *step, uint64_t id,
+                                         struct long_value *stored, struct err *err)
 {
     struct dict_value *value = value_of(step);
     uint64_t owner;
@@ -142,20 +152,24 @@ static enum segment_outcome store_pieces(const struct executor *executor, struct
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (step->is_full)
-        value->bytes = DICT_BLOCK_BYTES; /* Too large for any block, so the step is refused as full unless a condition fails first. */
+        /* Too large for any block, so the step is refused as full unless a condition fails first. */
+        value->bytes = DICT_BLOCK_BYTES;
     else
-        *value = (struct dict_value){(enum dict_type)(value->type | DICT_LONG), sizeof stored->ref, (const uint8_t *)&stored->ref};
+        *value = (struct dict_value){(enum dict_type)(value->type | DICT_LONG), sizeof stored->ref,
+                                     (const uint8_t *)&stored->ref};
     return outcome;
 }
 
-/** Returns true if the transaction reached the expected outcome in this call, as opposed to an earlier, recorded one. */
+/** Returns true if the transaction reached the expected outcome in this call, as opposed to an earlier, recorded
+ *  one. */
 static bool has_new_outcome(enum txn_says outcome_code, const struct step_txn *txn, enum segment_outcome outcome)
 {
     return outcome == SEGMENT_DONE && txn->result.fresh && txn->result.answer.says == outcome_code;
 }
 
-/** Returns true if entries refer to the new values, or will once the prepared transaction commits. If it aborts, the pieces remain until space is freed in
- *  their blocks. So do the pieces of values that a prepared transaction replaces. */
+/** Returns true if entries refer to the new values, or will once the prepared transaction commits. If it aborts, the
+ *  pieces remain until space is freed in their blocks. So do the pieces of values that a prepared transaction
+ *  replaces. */
 static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
 {
     return has_new_outcome(TXN_COMMITTED, txn, outcome) || has_new_outcome(TXN_PREPARED, txn, outcome);
@@ -163,7 +177,8 @@ static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
 
 _Static_assert(MULTI_STEP_MAX <= LONG_CLAIM_IDS, "each step may have a long value");
 
-static enum segment_outcome execute_with_pieces(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_with_pieces(const struct executor *executor, struct reply *reply,
+                                                struct step_txn *txn, struct err *err)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     struct long_value *stored = arena_alloc(executor->arena, txn->step_count * sizeof *stored);
@@ -185,7 +200,8 @@ static enum segment_outcome execute_with_pieces(const struct executor *executor,
     return outcome;
 }
 
-enum segment_outcome execute_with_long_values(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
+enum segment_outcome execute_with_long_values(const struct executor *executor, struct reply *reply,
+                                              struct step_txn *txn, struct err *err)
 {
     bool has_long = false;
     for (uint32_t i = 0; i < txn->step_count; i++) {
@@ -196,7 +212,8 @@ enum segment_outcome execute_with_long_values(const struct executor *executor, s
     }
     if (has_long && !executor->may_sleep)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = has_long ? execute_with_pieces(executor, reply, txn, err) : execute_and_load(executor, reply, txn, err);
+    enum segment_outcome outcome =
+        has_long ? execute_with_pieces(executor, reply, txn, err) : execute_and_load(executor, reply, txn, err);
     for (uint32_t i = 0; i < txn->step_count; i++) {
         const struct long_refs *refs = &txn->steps[i].refs;
         if (refs->removed.id && has_new_outcome(TXN_COMMITTED, txn, outcome))

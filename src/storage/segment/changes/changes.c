@@ -17,19 +17,24 @@
 #include "storage/segment/redo.h"
 #include "storage/segment/txn/transaction.h"
 
-#define PREFETCH_DISTANCE_BYTES 1024u            /* how far ahead of a new record the ring is prefetched */
+#define PREFETCH_DISTANCE_BYTES 1024u /* how far ahead of a new record the ring is prefetched */
 #define CACHE_LINE_BYTES 64u
-#define SLACK_BYTES (UINT64_C(8) << 20)          /* extra ring space, for small records and for recording evicted replies (see sessions_make_room) */
-#define RESYNC_BACKLOG_BYTES (UINT64_C(8) << 20) /* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
-#define RESYNC_PAUSE_NS UINT64_C(20000000)       /* maximum pause; the resync then competes with writers, so that they cannot starve it */
-#define PREFETCH_BYTES 2048u                     /* how far a consumer prefetches ahead of the record that it reads */
-/* Large transaction bodies are recorded in pieces of this size; they take effect only when their lane's state is recorded. */
+/* extra ring space, for small records and for recording evicted replies (see sessions_make_room) */
+#define SLACK_BYTES (UINT64_C(8) << 20)
+/* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
+#define RESYNC_BACKLOG_BYTES (UINT64_C(8) << 20)
+/* maximum pause; the resync then competes with writers, so that they cannot starve it */
+#define RESYNC_PAUSE_NS UINT64_C(20000000)
+#define PREFETCH_BYTES 2048u /* how far a consumer prefetches ahead of the record that it reads */
+/* Large transaction bodies are recorded in pieces of this size; they take effect only when their lane's state is
+ * recorded. */
 #define PIECE_BYTES (UINT64_C(256) << 10)
 
 const struct change_field change_fields[CHANGE_FIELDS] = {
     [CHANGE_CUT] = {offsetof(struct layout_header, cap_word), 8},
     [CHANGE_ROUND] = {offsetof(struct layout_header, max_round), 4},
-    [CHANGE_RESTORE] = {offsetof(struct layout_header, restoring), offsetof(struct layout_header, unused_c) - offsetof(struct layout_header, restoring)},
+    [CHANGE_RESTORE] = {offsetof(struct layout_header, restoring),
+                        offsetof(struct layout_header, unused_c) - offsetof(struct layout_header, restoring)},
     [CHANGE_OWNER] = {offsetof(struct layout_header, owner_number), 8},
     [CHANGE_FILLING] = {offsetof(struct layout_header, copy.filling), 4},
     [CHANGE_BYTES_ID] = {offsetof(struct layout_header, copy.bytes_id), 8},
@@ -53,19 +58,21 @@ uint64_t changes_min_capacity(uint64_t redo_bytes)
     return 4 * changes_record_max(redo_bytes);
 }
 
-/* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_block_writers() also blocks. */
+/* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_block_writers() also
+ * blocks. */
 static bool reservation_must_wait(const struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     enum recording_state state = atomic_load(&changes->state);
-    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!recording_has_space(changes, max_bytes, limit) ||
-                                                                      (writes && atomic_load(&changes->writers_blocked)));
+    return (state == RECORDING_ON || state == RECORDING_STARTING) &&
+           (!recording_has_space(changes, max_bytes, limit) || (writes && atomic_load(&changes->writers_blocked)));
 }
 
 static void wait_for_space(struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     bool is_resync = limit < changes->capacity;
     uint64_t until_ns = is_resync ? clock_mono_ns() + RESYNC_PAUSE_NS : 0;
-    atomic_fetch_add(&changes->waiting, 1); /* register before rechecking, so that a thread that frees space now sees this waiter */
+    /* register before rechecking, so that a thread that frees space now sees this waiter */
+    atomic_fetch_add(&changes->waiting, 1);
     atomic_fetch_add(&changes->waiting_writers, !is_resync);
     while (reservation_must_wait(changes, max_bytes, limit, writes)) {
         pthread_cond_wait(&changes->changed, &changes->lock); /* every drop of records wakes all waiters */
@@ -103,7 +110,8 @@ struct change_log *recording_reserve_for_resync(struct change_log *changes, uint
     return changes;
 }
 
-/* Waits for space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on.
+/* Waits for space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that
+ * others depend on.
  * Returns `changes`, or NULL if recording is off. */
 static struct change_log *reserve_small(struct change_log *changes)
 {
@@ -121,8 +129,8 @@ static void wake_waiters(struct change_log *changes)
     pthread_mutex_unlock(&changes->lock);
 }
 
-/* Releases a reservation. While the log has records, waiters are woken only when those are dropped: waking them here would make every operation take
- * the lock during a long wait. */
+/* Releases a reservation. While the log has records, waiters are woken only when those are dropped: waking them here
+ * would make every operation take the lock during a long wait. */
 void recording_release(struct change_log *changes, uint64_t max_bytes)
 {
     if (max_bytes <= RECORDING_SMALL_BYTES)
@@ -141,10 +149,11 @@ struct record_builder {
     struct change_range *range;
     uint8_t *data;
     uint64_t bytes;
-    uint64_t end;                 /* position after the record, or LAYOUT_LACKING if it has none */
+    uint64_t end; /* position after the record, or LAYOUT_LACKING if it has none */
 };
 
-/* Returns the ring address of a log position. Uses the cached start of the current lap to avoid a division, which would dominate the cost. */
+/* Returns the ring address of a log position. Uses the cached start of the current lap to avoid a division, which would
+ * dominate the cost. */
 static ALWAYS_INLINE uint8_t *ring_address(struct change_log *changes, uint64_t position)
 {
     uint64_t offset = position - atomic_load_explicit(&changes->lap, memory_order_relaxed);
@@ -155,8 +164,8 @@ static ALWAYS_INLINE uint8_t *ring_address(struct change_log *changes, uint64_t 
     return changes->ring + offset;
 }
 
-/* Prefetches as many bytes as a record takes, for later records. The ring is larger than the CPU cache, and the atomic instruction that releases a
- * writer's permits waits for its stores. */
+/* Prefetches as many bytes as a record takes, for later records. The ring is larger than the CPU cache, and the atomic
+ * instruction that releases a writer's permits waits for its stores. */
 static ALWAYS_INLINE void prefetch_ring(const uint8_t *record, uint64_t bytes)
 {
     for (uint64_t at = 0; at < bytes && at < PREFETCH_DISTANCE_BYTES; at += 2 * CACHE_LINE_BYTES) {
@@ -166,11 +175,13 @@ static ALWAYS_INLINE void prefetch_ring(const uint8_t *record, uint64_t bytes)
 }
 
 /* Allocates a record at the end of the log, which fixes its position in the global order. */
-static ALWAYS_INLINE struct record_builder builder_begin(struct change_log *changes, uint32_t ranges, uint64_t data_bytes)
+static ALWAYS_INLINE struct record_builder builder_begin(struct change_log *changes, uint32_t ranges,
+                                                         uint64_t data_bytes)
 {
-    struct record_builder builder = {.changes = changes,
-                      .bytes = round_up(sizeof(struct change_record) + ranges * sizeof(struct change_range) + data_bytes, 8),
-                      .end = LAYOUT_LACKING};
+    struct record_builder builder = {
+        .changes = changes,
+        .bytes = round_up(sizeof(struct change_record) + ranges * sizeof(struct change_range) + data_bytes, 8),
+        .end = LAYOUT_LACKING};
     enum recording_state state = atomic_load(&changes->state);
     if (state != RECORDING_ON) {
         atomic_fetch_add(&changes->end, state == RECORDING_COUNTED ? builder.bytes : 0);
@@ -207,7 +218,9 @@ static void builder_add_mapped_bytes(struct record_builder *builder, const void 
     const struct segment *segment = builder->changes->segment;
     const uint8_t *at = from, *base = segment->object.base;
     bool in_segment = at >= base && at < base + segment->object.mapped_bytes;
-    builder_add(builder, in_segment ? (uint64_t)(at - base) : CHANGE_OVERFLOW | (uint64_t)(at - segment->sessions.overflow.base), from, bytes);
+    builder_add(builder,
+                in_segment ? (uint64_t)(at - base) : CHANGE_OVERFLOW | (uint64_t)(at - segment->sessions.overflow.base),
+                from, bytes);
 }
 
 /* Publishes the record. The release store ensures that a reader who sees the length sees the contents. */
@@ -224,8 +237,8 @@ static inline uint64_t counters_bytes(uint64_t offset, uint64_t length)
     return length ? ((offset + length - 1) / PAGE_BYTES - offset / PAGE_BYTES + 1) * sizeof(struct layout_writes) : 0;
 }
 
-/* Stores the record's end position in each stripe of the range. The stripes must be write-locked (odd sequence number). A stripe that is marked as
- * missing from the journal keeps that mark. */
+/* Stores the record's end position in each stripe of the range. The stripes must be write-locked (odd sequence number).
+ * A stripe that is marked as missing from the journal keeps that mark. */
 static ALWAYS_INLINE void set_recorded_position(const struct record_builder *builder, uint64_t offset, uint64_t length)
 {
     struct stripe *stripes = builder->changes->segment->stripes;
@@ -234,7 +247,8 @@ static ALWAYS_INLINE void set_recorded_position(const struct record_builder *bui
             atomic_store_explicit(&stripes[i].recorded, builder->end, memory_order_relaxed);
 }
 
-static ALWAYS_INLINE void builder_add_data_range(struct record_builder *builder, uint64_t offset, uint64_t length, uint64_t counters)
+static ALWAYS_INLINE void builder_add_data_range(struct record_builder *builder, uint64_t offset, uint64_t length,
+                                                 uint64_t counters)
 {
     if (builder->changes->journaled)
         set_recorded_position(builder, offset, length);
@@ -274,13 +288,14 @@ void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t
     }
 }
 
-static ALWAYS_INLINE void builder_add_lane(struct record_builder *builder, const struct layout_lane *lane, uint64_t bytes)
+static ALWAYS_INLINE void builder_add_lane(struct record_builder *builder, const struct layout_lane *lane,
+                                           uint64_t bytes)
 {
     builder_add(builder, (uint64_t)((const uint8_t *)lane - builder->changes->segment->object.base), lane, bytes);
 }
 
-static __attribute__((noinline)) void record_ranges(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane,
-                                                    uint64_t lane_bytes)
+static __attribute__((noinline)) void record_ranges(struct change_log *changes, const struct redo_record *redo,
+                                                    const struct layout_lane *lane, uint64_t lane_bytes)
 {
     uint32_t ranges = redo ? redo->range_count : 0;
     uint64_t bytes = lane ? lane_bytes : 0;
@@ -288,15 +303,18 @@ static __attribute__((noinline)) void record_ranges(struct change_log *changes, 
         bytes += redo->range[i].length + counters_bytes(redo->range[i].offset, redo->range[i].length);
     struct record_builder builder = builder_begin(changes, 2 * ranges + (lane != NULL), bytes);
     for (uint32_t i = 0; i < ranges; i++)
-        builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
+        builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length,
+                               counters_bytes(redo->range[i].offset, redo->range[i].length));
     if (lane)
         builder_add_lane(&builder, lane, lane_bytes);
     builder_publish(&builder);
 }
 
-void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane, uint64_t lane_bytes)
+void recording_put_redo(struct change_log *changes, const struct redo_record *redo, const struct layout_lane *lane,
+                        uint64_t lane_bytes)
 {
-    if (!lane || !redo || redo->range_count != 1 || counters_bytes(redo->range[0].offset, redo->range[0].length) != sizeof(struct layout_writes)) {
+    if (!lane || !redo || redo->range_count != 1 ||
+        counters_bytes(redo->range[0].offset, redo->range[0].length) != sizeof(struct layout_writes)) {
         record_ranges(changes, redo, lane, lane_bytes);
         return;
     }
@@ -307,7 +325,8 @@ void recording_put_redo(struct change_log *changes, const struct redo_record *re
     builder_publish(&builder);
 }
 
-void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body)
+void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane,
+                        uint64_t lane_bytes, const struct lane_body *body)
 {
     if (body) {
         struct lane_place near_part, far_part;
@@ -344,7 +363,8 @@ void recording_put_session(struct change_log *changes, const struct layout_sessi
     if (!changes)
         return;
     const struct layout_header *header = changes->segment->header;
-    struct record_builder builder = builder_begin(changes, 2 + LANES, 8 + offsetof(struct layout_session, lane) + LANES * RECORDING_LANE_STATE_BYTES);
+    struct record_builder builder = builder_begin(
+        changes, 2 + LANES, 8 + offsetof(struct layout_session, lane) + LANES * RECORDING_LANE_STATE_BYTES);
     builder_add_mapped_bytes(&builder, &header->transaction_generation, 8);
     builder_add_mapped_bytes(&builder, session, offsetof(struct layout_session, lane));
     for (uint32_t i = 0; i < LANES; i++)
@@ -354,8 +374,8 @@ void recording_put_session(struct change_log *changes, const struct layout_sessi
 
 /* ---- the header ---- */
 
-/* Appends a record with the header fields. Two threads may change different fields and get here in either order. Each reads the fields after allocating
- * its record, so the later record has both changes. */
+/* Appends a record with the header fields. Two threads may change different fields and get here in either order. Each
+ * reads the fields after allocating its record, so the later record has both changes. */
 static void append_header_record(struct change_log *changes)
 {
     const struct layout_header *header = changes->segment->header;
@@ -367,10 +387,15 @@ static void append_header_record(struct change_log *changes)
     const uint64_t cut = atomic_load(&header->cap_word) & ~UINT64_C(1), id = atomic_load(&header->copy.bytes_id);
     const uint64_t bytes_id = id ? id : header->fixed.id;
     const uint32_t filling = atomic_load(&changes->resyncing);
-    const uint64_t served = atomic_load(&header->copy.generation), generation = served > 0 ? served - 1 : 0; /* see segment_bump_generation() */
-    const void *others[CHANGE_FIELDS] = {[CHANGE_CUT] = &cut, [CHANGE_FILLING] = &filling, [CHANGE_BYTES_ID] = &bytes_id, [CHANGE_GENERATION] = &generation};
+    /* see segment_bump_generation() */
+    const uint64_t served = atomic_load(&header->copy.generation), generation = served > 0 ? served - 1 : 0;
+    const void *others[CHANGE_FIELDS] = {[CHANGE_CUT] = &cut,
+                                         [CHANGE_FILLING] = &filling,
+                                         [CHANGE_BYTES_ID] = &bytes_id,
+                                         [CHANGE_GENERATION] = &generation};
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
-        builder_add(&builder, change_fields[i].offset, others[i] ? others[i] : (const uint8_t *)header + change_fields[i].offset, change_fields[i].bytes);
+        builder_add(&builder, change_fields[i].offset,
+                    others[i] ? others[i] : (const uint8_t *)header + change_fields[i].offset, change_fields[i].bytes);
     builder_publish(&builder);
 }
 
@@ -404,7 +429,8 @@ enum mcomp_status changes_ring_open(struct changes_ring *out, uint64_t capacity,
 {
     uint64_t bytes = ring_bytes(capacity);
     int fd = memfd_create("mcomp-changes", MFD_CLOEXEC), failed = fd < 0 ? errno : 0;
-    while (fd >= 0 && (failed = posix_fallocate(fd, 0, (off_t)bytes)) == EINTR) /* allocate now, or a later store could raise SIGBUS */
+    /* allocate now, or a later store could raise SIGBUS */
+    while (fd >= 0 && (failed = posix_fallocate(fd, 0, (off_t)bytes)) == EINTR)
         continue;
     if (failed) {
         enum mcomp_status code = err_sys(err, failed, "get memory for %" PRIu64 " bytes of records", bytes);
@@ -413,7 +439,8 @@ enum mcomp_status changes_ring_open(struct changes_ring *out, uint64_t capacity,
         return code;
     }
     uint8_t *ring = mmap(NULL, 2 * bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    bool mapped = ring != MAP_FAILED && mmap(ring, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED &&
+    bool mapped = ring != MAP_FAILED &&
+                  mmap(ring, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED &&
                   mmap(ring + bytes, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED;
     failed = errno;
     close(fd);
@@ -434,7 +461,8 @@ void changes_ring_close(struct changes_ring *ring)
     *ring = (struct changes_ring){0};
 }
 
-/* Returns the extra capacity needed for the largest prepared transaction, in case an earlier server allowed larger redo records. */
+/* Returns the extra capacity needed for the largest prepared transaction, in case an earlier server allowed larger redo
+ * records. */
 static uint64_t prepared_capacity(const struct segment *segment)
 {
     uint64_t max_bytes = 0;
@@ -447,7 +475,8 @@ static uint64_t prepared_capacity(const struct segment *segment)
     return max_bytes > segment->redo_bytes ? changes_record_max(max_bytes) : 0;
 }
 
-enum mcomp_status segment_changes_open(struct segment *segment, uint64_t capacity, struct changes_ring *ring, struct err *err)
+enum mcomp_status segment_changes_open(struct segment *segment, uint64_t capacity, struct changes_ring *ring,
+                                       struct err *err)
 {
     MC_ASSERT(!segment->recorder && capacity >= changes_min_capacity(segment->redo_bytes));
     struct change_log *changes = aligned_alloc(_Alignof(struct change_log), sizeof *changes);
@@ -459,7 +488,9 @@ enum mcomp_status segment_changes_open(struct segment *segment, uint64_t capacit
     changes->counters_offset = (uint64_t)((const uint8_t *)segment->preserve.writes - segment->object.base);
     changes->capacity = capacity + prepared_capacity(segment);
     changes->stripe_synced = calloc(segment_stripe_count(segment), sizeof *changes->stripe_synced);
-    enum mcomp_status code = changes->stripe_synced ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
+    enum mcomp_status code = changes->stripe_synced
+                                 ? MCOMP_OK
+                                 : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
     if (code == MCOMP_OK && (!ring || ring->bytes < ring_bytes(changes->capacity)))
         code = changes_ring_open(ring = &changes->own, changes->capacity, err);
     if (code != MCOMP_OK) {
@@ -477,20 +508,23 @@ enum mcomp_status segment_changes_open(struct segment *segment, uint64_t capacit
 }
 
 /* ---- starting and stopping ----
- * While recording is off, operations only test a pointer: they reserve no space and append no records. Starting takes three steps, none of which blocks
- * them:
+ * While recording is off, operations only test a pointer: they reserve no space and append no records. Starting takes
+ * three steps, none of which blocks them:
  *
  *   1. Set the pointer. New operations now reserve space, but append nothing yet.
- *   2. Wait for operations that may have read the old pointer. A writer without a session is inside the gate from before its stores until it is done, or is
- *      refused there and retries (gate_begin_recording, has_to_record). An operation with a session reads the pointer under the session lock, so taking that
- *      lock waits for it. A restore rereads the pointer once it holds the permits (operations.c). Header fields are stored before the pointer is read.
- *   3. Start appending. The resync picks up earlier, unrecorded stores: it reads stripes under their permits, sessions under their locks, and the header
- *      after step 3.
+ *   2. Wait for operations that may have read the old pointer. A writer without a session is inside the gate from
+ *      before its stores until it is done, or is refused there and retries (gate_begin_recording, has_to_record). An
+ *      operation with a session reads the pointer under the session lock, so taking that lock waits for it. A restore
+ *      rereads the pointer once it holds the permits (operations.c). Header fields are stored before the pointer is
+ *      read.
+ *   3. Start appending. The resync picks up earlier, unrecorded stores: it reads stripes under their permits, sessions
+ *      under their locks, and the header after step 3.
  *
- * An operation in progress at step 3 may record only its tail. This is harmless: the copy is not in sync yet, and the resync reads the affected data under
- * the same permits and locks after the operation completes.
- * Stopping reverses the steps. Operations release their reservations when done, and waiters continue without one (recording_reserve). A thread delayed in
- * builder_begin may still append its record. That record is correct at its position, even if recording has restarted since. */
+ * An operation in progress at step 3 may record only its tail. This is harmless: the copy is not in sync yet, and the
+ * resync reads the affected data under the same permits and locks after the operation completes.
+ * Stopping reverses the steps. Operations release their reservations when done, and waiters continue without one
+ * (recording_reserve). A thread delayed in builder_begin may still append its record. That record is correct at its
+ * position, even if recording has restarted since. */
 
 /* Drops the records left over from the previous recording, waiting for any that are still being written. */
 static void drop_stale_records(struct segment *segment)
@@ -556,7 +590,8 @@ static void set_state_and_wake(struct change_log *changes, enum recording_state 
 
 void segment_changes_stop(struct segment *segment)
 {
-    gate_end_recording(&segment->gate); /* do this first, so that the write gate admits writers that find recording off */
+    /* do this first, so that the write gate admits writers that find recording off */
+    gate_end_recording(&segment->gate);
     set_state_and_wake(segment->recorder, RECORDING_OFF);
     segment->changes = segment->sessions.changes = NULL;
 }
@@ -611,7 +646,8 @@ size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_by
     MC_ASSERT(from >= atomic_load(&changes->begin) && from <= end);
     while (from + bytes < end) { /* in a full ring, the oldest record follows the newest */
         const struct change_record *record = (void *)(first + bytes);
-        /* Each record's address depends on the one before, so without prefetching the cache misses would not overlap. */
+        /* Each record's address depends on the one before, so without prefetching the cache misses would not
+         * overlap. */
         size_t until = end - from < bytes + PREFETCH_BYTES ? end - from : bytes + PREFETCH_BYTES;
         for (prefetched = prefetched > bytes ? prefetched : bytes; prefetched < until; prefetched += 64)
             __builtin_prefetch(first + prefetched);
@@ -627,7 +663,8 @@ size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_by
 void segment_changes_prefault(struct segment *segment)
 {
     const struct change_log *changes = segment->recorder;
-    for (uint64_t at = 0; at < changes->ring_bytes; at += LAYOUT_HUGE_BYTES) /* prefault in steps, since each call may block other threads */
+    /* prefault in steps, since each call may block other threads */
+    for (uint64_t at = 0; at < changes->ring_bytes; at += LAYOUT_HUGE_BYTES)
         (void)madvise(changes->ring + at, LAYOUT_HUGE_BYTES, MADV_POPULATE_WRITE);
 }
 

@@ -27,7 +27,8 @@ static struct writable_sections find_writable_sections(const struct segment *seg
     const struct layout_fixed *fixed = &segment->header->fixed;
     return (struct writable_sections){.data = layout_section(fixed->section, fixed->section_count, LAYOUT_DATA),
                                       .writes = layout_section(fixed->section, fixed->section_count, LAYOUT_WRITES),
-                                      .transactions = layout_section(fixed->section, fixed->section_count, LAYOUT_TRANSACTIONS)};
+                                      .transactions =
+                                          layout_section(fixed->section, fixed->section_count, LAYOUT_TRANSACTIONS)};
 }
 
 /* Returns true if the range is in a writable section. Such a range has no flags in its offset. */
@@ -43,9 +44,11 @@ static bool is_valid_special_range(const struct segment *segment, const struct c
 {
     uint64_t offset = range->offset & ~(CHANGE_OVERFLOW | CHANGE_ZEROS);
     if (range->offset & CHANGE_COMPARE)
-        return (range->offset & ~CHANGE_COMPARE) < segment_stripe_count(segment) && range->length == sizeof(struct stripe_checksum);
+        return (range->offset & ~CHANGE_COMPARE) < segment_stripe_count(segment) &&
+               range->length == sizeof(struct stripe_checksum);
     if (range->offset & CHANGE_OVERFLOW)
-        return range->offset & CHANGE_ZEROS ? offset % PAGE_BYTES == 0 : range->length > 0; /* overflow_mirror_alloc() checks the bounds */
+        /* overflow_mirror_alloc() checks the bounds */
+        return range->offset & CHANGE_ZEROS ? offset % PAGE_BYTES == 0 : range->length > 0;
     if (range->offset & CHANGE_ZEROS)
         return false;
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
@@ -55,12 +58,14 @@ static bool is_valid_special_range(const struct segment *segment, const struct c
 }
 
 /* Validates a record. Returns its length, or 0 if it is malformed. */
-static uint64_t check_record(const struct segment *segment, const struct writable_sections *sections, const uint8_t *at, uint64_t bytes)
+static uint64_t check_record(const struct segment *segment, const struct writable_sections *sections, const uint8_t *at,
+                             uint64_t bytes)
 {
     const struct change_record *record = (const void *)at;
     if (bytes < sizeof *record)
         return 0;
-    uint64_t length = atomic_load_explicit(&record->bytes, memory_order_relaxed), ranges = record->range_count * sizeof record->range[0];
+    uint64_t length = atomic_load_explicit(&record->bytes, memory_order_relaxed),
+             ranges = record->range_count * sizeof record->range[0];
     if (length % 8 != 0 || length < sizeof *record || length > bytes || ranges > length - sizeof *record)
         return 0;
     uint64_t capacity = length - sizeof *record - ranges;
@@ -145,7 +150,8 @@ static void start_following(struct segment *segment, uint64_t primary_epoch, uin
 {
     struct layout_copy *copy = &segment->header->copy;
     MC_ASSERT(primary_epoch != 0);
-    atomic_store(&copy->reign, 0); /* clear the epoch first, so that after a crash here the copy belongs to no primary */
+    /* clear the epoch first, so that after a crash here the copy belongs to no primary */
+    atomic_store(&copy->reign, 0);
     atomic_store(&copy->filling, filling);
     atomic_store(&copy->record, first);
     atomic_store(&copy->reign, primary_epoch);
@@ -174,8 +180,8 @@ bool segment_is_resyncing(const struct segment *segment)
 }
 
 /* Applies as many complete records as fit into the redo record, and sets *done to their total size. */
-static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
-                                     struct err *err)
+static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_epoch, uint64_t first,
+                                     const uint8_t *records, size_t bytes, size_t *done, struct err *err)
 {
     struct backup_redo_record *follow = (void *)redo_of(segment, 0);
     const struct writable_sections sections = find_writable_sections(segment);
@@ -206,15 +212,18 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
     return MCOMP_OK;
 }
 
-/* Applies records without a redo record. Used for journal replay, where a crash discards the segment and so needs no recovery. */
-static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
+/* Applies records without a redo record. Used for journal replay, where a crash discards the segment and so needs no
+ * recovery. */
+static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t first, const uint8_t *records,
+                                            size_t bytes, struct err *err)
 {
     struct layout_copy *copy = &segment->header->copy;
     const struct writable_sections sections = find_writable_sections(segment);
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = check_record(segment, &sections, records + at, bytes - at);
         if (length == 0)
-            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment", first + at);
+            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment",
+                           first + at);
         if (!allocate_for_record(segment, (const void *)(records + at)))
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
         store_record(segment, (const void *)(records + at));
@@ -223,18 +232,22 @@ static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t fi
     return MCOMP_OK;
 }
 
-enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
+enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records,
+                                size_t bytes, struct err *err)
 {
     uint64_t last_reign, applied = segment_applied_position(segment, &last_reign);
     MC_ASSERT(primary_epoch != 0 && (uintptr_t)records % 8 == 0);
     if (first > applied || primary_epoch != last_reign)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "records of epoch %" PRIu64 " begin at %" PRIu64 ", but this copy has epoch %" PRIu64 " up to %" PRIu64,
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "records of epoch %" PRIu64 " begin at %" PRIu64 ", but this copy has epoch %" PRIu64
+                       " up to %" PRIu64,
                        primary_epoch, first, last_reign, applied);
     const struct writable_sections sections = find_writable_sections(segment);
     while (bytes > 0 && first < applied) {
         uint64_t length = check_record(segment, &sections, records, bytes);
         if (length == 0 || length > applied - first)
-            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is not the one that was applied", first);
+            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is not the one that was applied",
+                           first);
         records += length;
         first += length;
         bytes -= length;
@@ -260,7 +273,9 @@ enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err)
         valid = length > 0 && allocate_for_record(segment, (const void *)(follow->records + at));
     }
     if (!valid)
-        return err_set(err, MCOMP_DATA_LOSS, "the records that the last process was applying are damaged; delete this copy, and let it be filled again");
+        return err_set(
+            err, MCOMP_DATA_LOSS,
+            "the records that the last process was applying are damaged; delete this copy, and let it be filled again");
     store_batch(segment, follow);
     return MCOMP_OK;
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Applies change records (changes.h). Private to segment/.
  *
- *  Records are first copied verbatim into a redo record, together with their end position. While the redo record is valid they may be partly applied;
- *  applying them all again completes them. */
+ *  Records are first copied verbatim into a redo record, together with their end position. While the redo record is
+ *  valid they may be partly applied; applying them all again completes them. */
 #ifndef STORAGE_SEGMENT_CHANGES_FOLLOW_H
 #define STORAGE_SEGMENT_CHANGES_FOLLOW_H
 
@@ -13,12 +13,13 @@ struct backup_redo_record {
     _Atomic uint32_t valid; /* REDO_INVALID or REDO_VALID_FOLLOWED */
     uint32_t bytes;
     uint64_t primary_epoch;
-    uint64_t end;           /* log position after these records */
+    uint64_t end; /* log position after these records */
     uint8_t records[];
 };
 _Static_assert(sizeof(struct backup_redo_record) == 24, "format");
 
-/** Finishes applying the records that a killed process left. segment_open calls it before reading anything but the header. Errors: DATA_LOSS. */
+/** Finishes applying the records that a killed process left. segment_open calls it before reading anything but the
+ *  header. Errors: DATA_LOSS. */
 MUST_CHECK enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err);
 
 #endif

@@ -22,8 +22,8 @@ void segment_journal_set_last(struct segment *segment, uint64_t last)
     atomic_store(&segment->header->copy.log_last, last);
 }
 
-/* Reading the positions without a lock is safe: a writer stores them while the stripe's seqlock is odd, and readers discard what they read during that
- * time. */
+/* Reading the positions without a lock is safe: a writer stores them while the stripe's seqlock is odd, and readers
+ * discard what they read during that time. */
 uint64_t segment_journal_required_position(const struct segment *segment, uint64_t offset, uint64_t length)
 {
     uint64_t seen = 0;
@@ -38,7 +38,8 @@ uint64_t segment_journal_required_position(const struct segment *segment, uint64
 static void set_start_position(struct segment *segment, uint64_t position)
 {
     struct change_log *changes = segment->recorder;
-    MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF && atomic_load(&changes->end) == atomic_load(&changes->begin));
+    MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF &&
+              atomic_load(&changes->end) == atomic_load(&changes->begin));
     atomic_store(&changes->begin, position);
     atomic_store(&changes->end, position);
     changes->journaled = true;
@@ -63,7 +64,8 @@ uint32_t segment_journal_resume(struct segment *segment, uint64_t position)
         _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
         if (atomic_load_explicit(recorded, memory_order_relaxed) <= position)
             continue;
-        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* mark the stripe as missing before new records reuse its position */
+        /* mark the stripe as missing before new records reuse its position */
+        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed);
         missing++;
     }
     set_start_position(segment, position);
@@ -79,7 +81,8 @@ void segment_journal_detach(struct segment *segment)
 void journaled_mark_missing(struct segment *segment, uint64_t offset, uint64_t length)
 {
     bool journaled = atomic_load(&segment->header->copy.log_id) != 0;
-    for (uint64_t i = offset >> STRIPE_SHIFT; journaled && length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++)
+    for (uint64_t i = offset >> STRIPE_SHIFT; journaled && length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT;
+         i++)
         atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
 }
 
@@ -88,7 +91,8 @@ void segment_journal_invalidate(struct segment *segment)
     journaled_mark_missing(segment, 0, segment->size);
 }
 
-/* Marks interrupted writes as missing from the journal: stripes with an odd sequence, and the ranges of committing transactions. */
+/* Marks interrupted writes as missing from the journal: stripes with an odd sequence, and the ranges of committing
+ * transactions. */
 void journaled_mark_unfinished(struct segment *segment)
 {
     struct sessions *sessions = &segment->sessions;
@@ -159,7 +163,8 @@ void segment_replay_raise_generation(struct segment *segment, uint64_t generatio
         atomic_raise_to(&segment->header->copy.generation, generation);
 }
 
-/** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be reused. */
+/** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be
+ *  reused. */
 static void skip_range(void *arg, const struct change_range *range, const uint8_t *from)
 {
     struct segment *segment = arg;
@@ -174,7 +179,8 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
         memcpy(&round, from, sizeof round);
         if (segment->skipped_round < round)
             segment->skipped_round = round;
-    } else if (range->length > 0 && range->offset >= data_offset && offset < segment->size && range->length <= segment->size - offset) {
+    } else if (range->length > 0 && range->offset >= data_offset && offset < segment->size &&
+               range->length <= segment->size - offset) {
         for (uint64_t i = offset >> STRIPE_SHIFT; i <= (offset + range->length - 1) >> STRIPE_SHIFT; i++)
             atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
     }
@@ -216,19 +222,24 @@ void segment_get_shape(const struct segment *segment, uint8_t shape[SEGMENT_SHAP
     memcpy(shape, &segment->header->fixed, SEGMENT_SHAPE_BYTES);
 }
 
-enum mcomp_status segment_check_shape(const struct segment *segment, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
+enum mcomp_status segment_check_shape(const struct segment *segment, const uint8_t shape[SEGMENT_SHAPE_BYTES],
+                                      struct err *err)
 {
     const struct layout_fixed *local = &segment->header->fixed;
     struct layout_fixed other;
     memcpy(&other, shape, sizeof other);
     other.grid[sizeof other.grid - 1] = 0;
     if (strcmp(other.grid, local->grid) != 0 || other.node != local->node)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the journal of node %" PRIu32 " of grid \"%s\"", other.node, other.grid);
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the journal of node %" PRIu32 " of grid \"%s\"",
+                       other.node, other.grid);
     if (other.nodes != local->nodes || other.size != local->size)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "it was created with segment_size = %" PRIu64 " and nodes = %" PRIu32 ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
+                       "it was created with segment_size = %" PRIu64 " and nodes = %" PRIu32
+                       ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
                        other.size, other.nodes, local->size, local->nodes);
-    if (other.section_count != local->section_count || memcmp(other.section, local->section, sizeof local->section) != 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "it was written by a version of mcomp that places data differently: start that version");
+    if (other.section_count != local->section_count ||
+        memcmp(other.section, local->section, sizeof local->section) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "it was written by a version of mcomp that places data differently: start that version");
     return MCOMP_OK;
 }

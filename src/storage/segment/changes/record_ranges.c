@@ -7,7 +7,8 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, range_visitor *v
     const struct change_record *record = (const void *)at;
     if (bytes < sizeof *record)
         return 0;
-    uint64_t length = atomic_load_explicit(&record->bytes, memory_order_relaxed), ranges = record->range_count * sizeof record->range[0];
+    uint64_t length = atomic_load_explicit(&record->bytes, memory_order_relaxed),
+             ranges = record->range_count * sizeof record->range[0];
     if (length % 8 != 0 || length < sizeof *record || length > bytes || ranges > length - sizeof *record)
         return 0;
     const uint8_t *from = (const uint8_t *)(record->range + record->range_count);
@@ -26,7 +27,8 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, range_visitor *v
     return length;
 }
 
-enum mcomp_status record_ranges_visit(const uint8_t *records, size_t bytes, range_visitor *visit, void *arg, struct err *err)
+enum mcomp_status record_ranges_visit(const uint8_t *records, size_t bytes, range_visitor *visit, void *arg,
+                                      struct err *err)
 {
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = visit_record(records + at, bytes - at, visit, arg);

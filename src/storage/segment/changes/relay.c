@@ -53,7 +53,8 @@ static void set_recorded_cb(void *arg, const struct change_range *range, const u
         return;
     for (uint64_t stripe = from >> STRIPE_SHIFT; stripe <= (until - 1) >> STRIPE_SHIFT; stripe++) {
         _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
-        bool is_whole = from <= stripe * STRIPE_BYTES && (until >= (stripe + 1) * STRIPE_BYTES || until == segment->size);
+        bool is_whole =
+            from <= stripe * STRIPE_BYTES && (until >= (stripe + 1) * STRIPE_BYTES || until == segment->size);
         if (is_whole || DEFECT(WRITE_CLEANS) || atomic_load_explicit(recorded, memory_order_relaxed) != LAYOUT_LACKING)
             atomic_store_explicit(recorded, batch->end, memory_order_relaxed);
     }

@@ -33,7 +33,8 @@ static void expand_checksum_key(struct checksum_key *words, uint64_t key)
 }
 
 /* UMAC's NH hash (J. Black et al., 1999) with 64-bit words: one multiplication per 16 bytes. */
-static unsigned __int128 nh_hash_update(unsigned __int128 sum, const uint8_t *bytes, uint64_t length, const uint64_t *word)
+static unsigned __int128 nh_hash_update(unsigned __int128 sum, const uint8_t *bytes, uint64_t length,
+                                        const uint64_t *word)
 {
     for (uint64_t at = 0; at < length; at += 16, word += 2) {
         uint64_t pair[2];
@@ -49,13 +50,15 @@ static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
     return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
 }
 
-struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
+struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
+                                               struct checksum_key *words)
 {
     uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, length = stripe_length(segment, stripe);
     const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
     expand_checksum_key(words, key);
     unsigned __int128 sum = nh_hash_update(0, segment->bytes + offset, length, words->word);
-    sum = nh_hash_update(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes), words->word + STRIPE_BYTES / sizeof(uint64_t));
+    sum = nh_hash_update(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes),
+                         words->word + STRIPE_BYTES / sizeof(uint64_t));
     return (struct stripe_checksum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
 }
 
@@ -66,14 +69,17 @@ struct stripe_checksum stripe_compute_checksum(const struct segment *segment, ui
 bool resync_receiver_alloc(struct segment *segment)
 {
     if (!segment->fill_copy)
-        segment->fill_copy = calloc(1, sizeof *segment->fill_copy + (segment_stripe_count(segment) / BITS + 1) * sizeof(uint64_t));
+        segment->fill_copy =
+            calloc(1, sizeof *segment->fill_copy + (segment_stripe_count(segment) / BITS + 1) * sizeof(uint64_t));
     return segment->fill_copy;
 }
 
-/* Returns true if this copy's journal lacks changes to the stripe, so that it must be sent even if the memory is right. */
+/* Returns true if this copy's journal lacks changes to the stripe, so that it must be sent even if the memory is
+ * right. */
 static bool is_dirty(const struct segment *segment, uint32_t stripe)
 {
-    return recording_relays(segment->recorder) && atomic_load_explicit(&segment->stripes[stripe].recorded, memory_order_relaxed) == LAYOUT_LACKING;
+    return recording_relays(segment->recorder) &&
+           atomic_load_explicit(&segment->stripes[stripe].recorded, memory_order_relaxed) == LAYOUT_LACKING;
 }
 
 void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum)
@@ -111,14 +117,17 @@ void segment_resync_begin(struct segment *segment)
         atomic_store_explicit(&segment->recorder->stripe_synced[stripe], 0, memory_order_relaxed);
     atomic_store(&segment->recorder->resyncing, true);
     recording_put_header(segment->recorder);
-    if (DEFECT(OVERFLOW_EMPTIED)) /* a replay would lose prepared transactions, so only segment_follow() empties the area */
+    /* a replay would lose prepared transactions, so only segment_follow() empties the area */
+    if (DEFECT(OVERFLOW_EMPTIED))
         recording_put_overflow_freed(segment->recorder, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES);
 }
 
-/* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */
+/* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this
+ * record; later writes append their own. */
 static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
 {
-    uint64_t length = stripe_length(segment, stripe), capacity = words ? RECORDING_EXTRA_BYTES : recording_range_bytes(length);
+    uint64_t length = stripe_length(segment, stripe),
+             capacity = words ? RECORDING_EXTRA_BYTES : recording_range_bytes(length);
     struct change_log *changes = recording_reserve_for_resync(segment->recorder, capacity);
     if (!changes)
         return;
@@ -129,14 +138,17 @@ static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key
         recording_put_checksum(changes, stripe, &sum);
     } else {
         recording_put_range_if_on(changes, (uint64_t)stripe * STRIPE_BYTES, length);
-        if (changes->journaled) /* writers are locked out and the journal gets the entire stripe, so it is no longer missing */
-            atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment), memory_order_relaxed);
+        /* writers are locked out and the journal gets the entire stripe, so it is no longer missing */
+        if (changes->journaled)
+            atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment),
+                                  memory_order_relaxed);
     }
     semaphore_read_release(&segment->stripes[stripe]);
     recording_release(changes, capacity);
 }
 
-enum mcomp_status segment_resync_checksums(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err)
+enum mcomp_status segment_resync_checksums(struct segment *segment, uint64_t key, uint32_t first, uint32_t count,
+                                           struct err *err)
 {
     struct checksum_key *words = calloc(1, sizeof *words);
     if (!words)
@@ -170,7 +182,8 @@ void segment_resync_stripe(struct segment *segment, uint32_t stripe)
     record_stripe(segment, stripe, 0, NULL);
 }
 
-/* Records part of a transaction's body in pieces, since an earlier server may have written a body larger than one reservation. */
+/* Records part of a transaction's body in pieces, since an earlier server may have written a body larger than one
+ * reservation. */
 static void record_part(struct segment *segment, const struct lane_place *part)
 {
     for (uint64_t at = 0; at < part->bytes; at += RECORDING_EXTRA_BYTES / 2) {

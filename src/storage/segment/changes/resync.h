@@ -26,6 +26,7 @@ MUST_CHECK bool resync_receiver_alloc(struct segment *segment);
 void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum);
 
 /** Returns the stripe's current checksum. The caller must hold its permits or have exclusive use of the segment. */
-struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words);
+struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
+                                               struct checksum_key *words);
 
 #endif

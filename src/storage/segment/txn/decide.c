@@ -8,7 +8,8 @@
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
 
-void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view)
+void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare,
+                  struct lane_view *view)
 {
     *view = (struct lane_view){.state = LANE_ABORTED, .reason = reason, .failed_compare = failed_compare};
     if (!id)
@@ -22,11 +23,13 @@ void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_r
     view->sequence = id->sequence;
 }
 
-/* Marks a commit or abort as applied. Wakes the snapshot agent if the write gate is closed and was waiting only for this transaction. The agent stores
- * `closed` and then loads the count; we update the count and then load `closed`. Both use seq_cst, so at least one sees the other's store. */
+/* Marks a commit or abort as applied. Wakes the snapshot agent if the write gate is closed and was waiting only for
+ * this transaction. The agent stores `closed` and then loads the count; we update the count and then load `closed`.
+ * Both use seq_cst, so at least one sees the other's store. */
 static void finish_decision(struct segment *segment, uint64_t number)
 {
-    if (sessions_note_decided(&segment->sessions, number) == 0 && atomic_load_explicit(&segment->gate.closed, memory_order_seq_cst))
+    if (sessions_note_decided(&segment->sessions, number) == 0 &&
+        atomic_load_explicit(&segment->gate.closed, memory_order_seq_cst))
         gate_call(&segment->gate);
 }
 
@@ -64,12 +67,14 @@ static struct layout_lane *find_prepared_lane(struct segment *segment, const str
     return lane;
 }
 
-static enum segment_outcome commit_transaction(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
+static enum segment_outcome commit_transaction(struct segment *segment, uint32_t writer, const struct lane_id *id,
+                                               bool wait)
 {
     struct lane_body body;
     struct layout_lane *lane = find_prepared_lane(segment, id, &body);
     MC_ASSERT(writer < segment->writers);
-    /* Register at the write gate, because other threads use it to wait until no writer is saving pages for a snapshot. */
+    /* Register at the write gate, because other threads use it to wait until no writer is saving pages for a
+     * snapshot. */
     uint32_t ticket = gate_enter_decided(&segment->gate, writer);
     if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait)) {
         gate_leave(&segment->gate, writer, ticket);
@@ -112,7 +117,8 @@ enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, co
     return contract_end_change(segment, writer, outcome, wait);
 }
 
-static enum segment_outcome abort_transaction(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
+static enum segment_outcome abort_transaction(struct segment *segment, const struct lane_id *id,
+                                              enum lane_reason reason, bool wait)
 {
     uint64_t number = decide_lane_index(segment, id);
     if (lane_sequence(lane_get(lane_at(&segment->sessions, number))) != id->sequence) {
@@ -136,7 +142,8 @@ static enum segment_outcome abort_transaction(struct segment *segment, const str
     return SEGMENT_DONE;
 }
 
-enum segment_outcome segment_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
+enum segment_outcome segment_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason,
+                                   bool wait)
 {
     CONTRACT(contract_has_session(segment, id));
     struct change_log *changes = segment->changes;

@@ -14,6 +14,7 @@ static inline uint64_t decide_lane_index(const struct segment *segment, const st
 }
 
 /** Aborts a new transaction. Fills *view with the outcome, and also stores it in the lane unless `id` is NULL. */
-void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view);
+void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare,
+                  struct lane_view *view);
 
 #endif

@@ -18,7 +18,8 @@ bool fast_step_is_new(const struct segment *segment, const struct lane_id *id)
     if (id->lane >= LANES || id->generation == 0 || id->generation != sessions->session[id->session].generation)
         return false;
     uint64_t word = lane_get(&sessions->table[id->session].lane[id->lane]);
-    return id->sequence > lane_sequence(word) && id->sequence <= LANE_SEQUENCE_MAX && lane_state(word) != LANE_PREPARED && lane_state(word) != LANE_COMMITTING;
+    return id->sequence > lane_sequence(word) && id->sequence <= LANE_SEQUENCE_MAX &&
+           lane_state(word) != LANE_PREPARED && lane_state(word) != LANE_COMMITTING;
 }
 
 bool fast_step_begin(struct fast_step *step, struct segment *segment, uint32_t writer, uint64_t offset)
@@ -26,7 +27,9 @@ bool fast_step_begin(struct fast_step *step, struct segment *segment, uint32_t w
     struct stripe *stripe = &segment->stripes[offset >> STRIPE_SHIFT];
     struct change_log *changes = segment->changes;
     contract_begin_change(segment, writer, offset, 1);
-    MC_ASSERT(recording_execute_bytes(FAST_STORES_MAX, FAST_STORE_BYTES_MAX + FAST_REPLY_BYTES) <= RECORDING_SMALL_BYTES); /* so nothing is reserved */
+    /* so nothing is reserved */
+    MC_ASSERT(recording_execute_bytes(FAST_STORES_MAX, FAST_STORE_BYTES_MAX + FAST_REPLY_BYTES) <=
+              RECORDING_SMALL_BYTES);
     if (!recording_begin(&changes, RECORDING_SMALL_BYTES, false))
         return false;
     uint32_t ticket = changes ? gate_enter_recording(&segment->gate, writer) : gate_enter(&segment->gate, writer);
@@ -44,7 +47,8 @@ bool fast_step_begin(struct fast_step *step, struct segment *segment, uint32_t w
 }
 
 /* Fills the redo record without marking it valid. */
-static ALWAYS_INLINE void fill_redo(const struct fast_step *step, struct redo_record *redo, const struct step_store *stores, uint32_t count)
+static ALWAYS_INLINE void fill_redo(const struct fast_step *step, struct redo_record *redo,
+                                    const struct step_store *stores, uint32_t count)
 {
     uint64_t start = (uint64_t)(step->stripe - step->segment->stripes) << STRIPE_SHIFT, bytes = 0;
     MC_ASSERT(count >= 1 && count <= FAST_STORES_MAX);
@@ -61,21 +65,22 @@ static ALWAYS_INLINE void fill_redo(const struct fast_step *step, struct redo_re
     redo->data_bytes = bytes;
 }
 
-/* Returns how much of a new reply must be recorded. Replies are padded with zeros, and a copy already has the padding if the lane's former reply was of the
- * same kind. Call it before lane_begin(). */
+/* Returns how much of a new reply must be recorded. Replies are padded with zeros, and a copy already has the padding
+ * if the lane's former reply was of the same kind. Call it before lane_begin(). */
 static uint32_t changed_reply_bytes(const struct layout_lane *lane, const uint8_t reply[FAST_REPLY_BYTES])
 {
     uint32_t bytes = FAST_REPLY_BYTES;
-    if (lane_state(lane_get(lane)) != LANE_COMMITTED || lane->first_unit != LAYOUT_INLINE || lane->failed_compare != OVERFLOW_NONE ||
-        lane->answer_bytes != FAST_REPLY_BYTES || memcmp(lane->body + bytes / 2, reply + bytes / 2, bytes / 2) != 0)
+    if (lane_state(lane_get(lane)) != LANE_COMMITTED || lane->first_unit != LAYOUT_INLINE ||
+        lane->failed_compare != OVERFLOW_NONE || lane->answer_bytes != FAST_REPLY_BYTES ||
+        memcmp(lane->body + bytes / 2, reply + bytes / 2, bytes / 2) != 0)
         return bytes;
     for (bytes /= 2; bytes > 0 && le64_get(lane->body + bytes - 8) == le64_get(reply + bytes - 8);)
         bytes -= 8;
     return bytes;
 }
 
-HOT_PATH void fast_step_commit(const struct fast_step *step, const struct lane_id *id, const struct step_store *stores, uint32_t count,
-                               const uint8_t reply[FAST_REPLY_BYTES])
+HOT_PATH void fast_step_commit(const struct fast_step *step, const struct lane_id *id, const struct step_store *stores,
+                               uint32_t count, const uint8_t reply[FAST_REPLY_BYTES])
 {
     struct segment *segment = step->segment;
     struct redo_record *redo = redo_of(segment, step->writer);

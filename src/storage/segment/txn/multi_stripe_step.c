@@ -14,7 +14,8 @@ bool multi_stripe_begin(struct multi_stripe_step *step, struct segment *segment,
 {
     struct change_log *changes = segment->changes;
     CONTRACT(contract_writer_is_idle(segment, writer));
-    MC_ASSERT(recording_execute_bytes(STEP_STORES_MAX, MULTI_STRIPE_BYTES_MAX) <= RECORDING_SMALL_BYTES); /* so nothing is reserved */
+    /* so nothing is reserved */
+    MC_ASSERT(recording_execute_bytes(STEP_STORES_MAX, MULTI_STRIPE_BYTES_MAX) <= RECORDING_SMALL_BYTES);
     if (!recording_begin(&changes, RECORDING_SMALL_BYTES, false))
         return false;
     step->segment = segment;
@@ -51,7 +52,8 @@ const uint8_t *multi_stripe_lock(struct multi_stripe_step *step, uint64_t offset
 }
 
 /* Fills the redo record without marking it valid. */
-static void fill_redo(const struct multi_stripe_step *step, struct redo_record *redo, const struct step_store *stores, uint32_t count, uint32_t reply_bytes)
+static void fill_redo(const struct multi_stripe_step *step, struct redo_record *redo, const struct step_store *stores,
+                      uint32_t count, uint32_t reply_bytes)
 {
     uint64_t bytes = 0;
     MC_ASSERT(count >= 1 && count <= STEP_STORES_MAX);
@@ -60,7 +62,8 @@ static void fill_redo(const struct multi_stripe_step *step, struct redo_record *
     uint8_t *data = redo_data(redo);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t offset = stores[i].offset, length = stores[i].length;
-        MC_ASSERT(length > 0 && bytes + length + reply_bytes <= MULTI_STRIPE_BYTES_MAX && bytes + length <= step->segment->redo_bytes);
+        MC_ASSERT(length > 0 && bytes + length + reply_bytes <= MULTI_STRIPE_BYTES_MAX &&
+                  bytes + length <= step->segment->redo_bytes);
         MC_ASSERT(offset < step->segment->size && length <= step->segment->size - offset);
         CONTRACT(holds_stripe(step, &step->segment->stripes[offset >> STRIPE_SHIFT]) &&
                  holds_stripe(step, &step->segment->stripes[(offset + length - 1) >> STRIPE_SHIFT]));
@@ -71,8 +74,8 @@ static void fill_redo(const struct multi_stripe_step *step, struct redo_record *
     redo->data_bytes = bytes;
 }
 
-bool multi_stripe_commit(const struct multi_stripe_step *step, const struct lane_id *id, const struct step_store *stores, uint32_t count,
-                         const uint8_t *reply, uint32_t reply_bytes)
+bool multi_stripe_commit(const struct multi_stripe_step *step, const struct lane_id *id,
+                         const struct step_store *stores, uint32_t count, const uint8_t *reply, uint32_t reply_bytes)
 {
     struct segment *segment = step->segment;
     struct sessions *sessions = &segment->sessions;
@@ -96,7 +99,8 @@ bool multi_stripe_commit(const struct multi_stripe_step *step, const struct lane
     for (uint32_t i = 0; i < step->stripe_count; i++)
         (void)sequence_begin(step->stripe[i]);
     redo_store_lane_locked(&segment->preserve, redo, lane, word);
-    recording_put_lane_if_on(step->changes, redo, lane, RECORDING_LANE_HEADER_BYTES + (is_inline ? reply_bytes : 0), is_inline ? NULL : &body);
+    recording_put_lane_if_on(step->changes, redo, lane, RECORDING_LANE_HEADER_BYTES + (is_inline ? reply_bytes : 0),
+                             is_inline ? NULL : &body);
     for (uint32_t i = 0; i < step->stripe_count; i++)
         sequence_end(step->stripe[i]);
     return true;

@@ -7,7 +7,8 @@
  *          multi_stripe_end(&step);
  *      }
  *
- *  Nothing here waits, so ranges may be locked in any order. If a call fails, nothing was changed, and the caller must use segment_execute(). */
+ *  Nothing here waits, so ranges may be locked in any order. If a call fails, nothing was changed, and the caller must
+ *  use segment_execute(). */
 #ifndef STORAGE_SEGMENT_TXN_MULTI_STRIPE_STEP_H
 #define STORAGE_SEGMENT_TXN_MULTI_STRIPE_STEP_H
 
@@ -28,16 +29,20 @@ struct multi_stripe_step {
     struct stripe *stripe[MULTI_STRIPE_MAX];
 };
 
-/** Starts a step. The transaction's session must be locked. Returns false if the gate is closed or the change log is full. */
+/** Starts a step. The transaction's session must be locked. Returns false if the gate is closed or the change log is
+ *  full. */
 MUST_CHECK bool multi_stripe_begin(struct multi_stripe_step *step, struct segment *segment, uint32_t writer);
 
-/** Locks a range for writing, and returns its bytes. Returns NULL if a stripe is busy or has locked lines, or if the step would have too many stripes. */
+/** Locks a range for writing, and returns its bytes. Returns NULL if a stripe is busy or has locked lines, or if the
+ *  step would have too many stripes. */
 MUST_CHECK const uint8_t *multi_stripe_lock(struct multi_stripe_step *step, uint64_t offset, uint64_t length);
 
-/** Performs 1 to STEP_STORES_MAX stores in locked ranges, commits transaction `id`, and saves its reply in the lane. `id` must satisfy fast_step_is_new().
- *  Call it at most once per step. Returns false if there is no space for the reply. */
-MUST_CHECK bool multi_stripe_commit(const struct multi_stripe_step *step, const struct lane_id *id, const struct step_store *stores, uint32_t count,
-                                    const uint8_t *reply, uint32_t reply_bytes);
+/** Performs 1 to STEP_STORES_MAX stores in locked ranges, commits transaction `id`, and saves its reply in the lane.
+ *  `id` must satisfy fast_step_is_new(). Call it at most once per step. Returns false if there is no space for the
+ *  reply. */
+MUST_CHECK bool multi_stripe_commit(const struct multi_stripe_step *step, const struct lane_id *id,
+                                    const struct step_store *stores, uint32_t count, const uint8_t *reply,
+                                    uint32_t reply_bytes);
 
 void multi_stripe_end(const struct multi_stripe_step *step);
 

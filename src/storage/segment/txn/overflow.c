@@ -12,9 +12,9 @@
 
 #define BITS 64u
 #define RECORDS_AT_ONCE 4u                   /* the memory limit holds this many maximum-size records */
-#define MIN_LIMIT_BYTES (UINT64_C(64) << 20)  /* lower bound on the memory limit */
-#define ADDRESS_SPACE_FACTOR 16u                       /* address space as a multiple of the memory limit, to avoid fragmentation */
-#define MARGIN_BYTES (UINT64_C(16) << 20)    /* system memory to leave free */
+#define MIN_LIMIT_BYTES (UINT64_C(64) << 20) /* lower bound on the memory limit */
+#define ADDRESS_SPACE_FACTOR 16u          /* address space as a multiple of the memory limit, to avoid fragmentation */
+#define MARGIN_BYTES (UINT64_C(16) << 20) /* system memory to leave free */
 
 static uint32_t pages_for(uint64_t bytes)
 {
@@ -52,7 +52,8 @@ static void drop_memory(const struct overflow_area *overflow, uint32_t first, ui
 {
     int rc;
     do
-        rc = fallocate(overflow->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)first * PAGE_BYTES, (off_t)count * PAGE_BYTES);
+        rc = fallocate(overflow->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)first * PAGE_BYTES,
+                       (off_t)count * PAGE_BYTES);
     while (rc != 0 && errno == EINTR); /* after any other error, the memory just stays allocated */
 }
 
@@ -104,7 +105,8 @@ static void adopt_existing_size(struct overflow_area *overflow)
         close(fd);
 }
 
-enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid, uint32_t node, uint64_t record_bytes, bool is_new, struct err *err)
+enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid, uint32_t node, uint64_t record_bytes,
+                                bool is_new, struct err *err)
 {
     uint64_t limit = RECORDS_AT_ONCE * record_bytes;
     object_name(overflow->name, grid, node, OBJECT_RECORDS);
@@ -176,7 +178,8 @@ uint8_t *overflow_mirror_alloc(struct overflow_area *overflow, uint64_t offset, 
 {
     struct err err;
     overflow->all_claimed = false; /* page usage is unknown until the segment is reopened */
-    if (!is_in_bounds(overflow, offset, bytes) || (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
+    if (!is_in_bounds(overflow, offset, bytes) ||
+        (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
         return NULL;
     uint32_t first = (uint32_t)(offset / PAGE_BYTES);
     return allocate_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
@@ -213,7 +216,8 @@ void overflow_free(struct overflow_area *overflow, uint32_t page, uint64_t bytes
 
 bool overflow_peek(const struct overflow_area *overflow, uint32_t page, struct overflow_record *record)
 {
-    return overflow->base && page < overflow->pages && pread(overflow->fd, record, sizeof *record, (off_t)page * PAGE_BYTES) == (ssize_t)sizeof *record;
+    return overflow->base && page < overflow->pages &&
+           pread(overflow->fd, record, sizeof *record, (off_t)page * PAGE_BYTES) == (ssize_t)sizeof *record;
 }
 
 void overflow_trim(struct overflow_area *overflow)

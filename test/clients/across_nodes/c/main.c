@@ -93,7 +93,8 @@ static void work(struct mcomp *grid, const char *name, int count)
         add(txn, sent, job.value.data, 1);
         add(txn, noted, "unlogged", 1);
         enum mcomp_status status = mcomp_txn_commit(txn, T, NULL, &error);
-        if (status != MCOMP_ABORTED || mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND) /* NOT_FOUND means that the job was reassigned to another worker */
+        /* NOT_FOUND means that the job was reassigned to another worker */
+        if (status != MCOMP_ABORTED || mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND)
             check(status);
     }
 }

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Makes the calls of stock.py through the generated stub. That file describes the arguments and the lines."""
+
 import pathlib
 import sys
 
@@ -13,7 +14,9 @@ def connect(address, name=None, *files):
     if not name:
         return grpc.insecure_channel(address, options)
     ca, cert, key = (pathlib.Path(path).read_bytes() for path in files)
-    return grpc.secure_channel(address, grpc.ssl_channel_credentials(ca, key, cert), [*options, ("grpc.ssl_target_name_override", name)])
+    return grpc.secure_channel(
+        address, grpc.ssl_channel_credentials(ca, key, cert), [*options, ("grpc.ssl_target_name_override", name)]
+    )
 
 
 with connect(*sys.argv[1:]) as channel:
@@ -21,7 +24,11 @@ with connect(*sys.argv[1:]) as channel:
     for line in sys.stdin:
         method, request = line.split(" ")
         try:
-            result = getattr(stub, method)(getattr(api_pb2, f"{method}Request").FromString(bytes.fromhex(request)), timeout=240, wait_for_ready=True)
+            result = getattr(stub, method)(
+                getattr(api_pb2, f"{method}Request").FromString(bytes.fromhex(request)),
+                timeout=240,
+                wait_for_ready=True,
+            )
             for response in result if method == "FetchSnapshot" else [result]:
                 print("response", response.SerializeToString().hex())
             print("status 0  ", flush=True)

@@ -64,7 +64,10 @@ static struct mcomp_value untag(const json_t *leaf)
     uint8_t *data = calloc(bytes + 1, 1);
     for (size_t i = 0; i < bytes; i++)
         data[i] = (uint8_t)strtoul((char[]){text[2 + 2 * i], text[3 + 2 * i], 0}, NULL, 16);
-    return mcomp_bytes(*text == 't' ? MCOMP_VALUE_TEXT : *text == 'j' ? MCOMP_VALUE_JSON : MCOMP_VALUE_DATA, data, bytes);
+    return mcomp_bytes(*text == 't'   ? MCOMP_VALUE_TEXT
+                       : *text == 'j' ? MCOMP_VALUE_JSON
+                                      : MCOMP_VALUE_DATA,
+                       data, bytes);
 }
 
 static void free_untagged(struct mcomp_value value)
@@ -81,7 +84,11 @@ static json_t *tag(struct mcomp_value value)
     char *hex = calloc(2 * value.bytes + 1, 1);
     for (size_t i = 0; i < 2 * value.bytes; i++)
         hex[i] = "0123456789abcdef"[((const uint8_t *)value.data)[i / 2] >> (i % 2 ? 0 : 4) & 15];
-    json_t *leaf = json_sprintf("%c:%s", value.type == MCOMP_VALUE_TEXT ? 't' : value.type == MCOMP_VALUE_JSON ? 'j' : 'b', hex);
+    json_t *leaf = json_sprintf("%c:%s",
+                                value.type == MCOMP_VALUE_TEXT   ? 't'
+                                : value.type == MCOMP_VALUE_JSON ? 'j'
+                                                                 : 'b',
+                                hex);
     free(hex);
     return leaf;
 }
@@ -95,7 +102,10 @@ static json_t *tag_count(uint64_t count)
 static enum mcomp_status as_boolean(struct call *call, enum mcomp_status status)
 {
     call->result = json_boolean(status == MCOMP_OK);
-    return status == MCOMP_NOT_FOUND || status == MCOMP_ALREADY_EXISTS || (status == MCOMP_ABORTED && option(call, "if_version")) ? MCOMP_OK : status;
+    return status == MCOMP_NOT_FOUND || status == MCOMP_ALREADY_EXISTS ||
+                   (status == MCOMP_ABORTED && option(call, "if_version"))
+               ? MCOMP_OK
+               : status;
 }
 
 /* ---- dictionaries ---- */
@@ -104,13 +114,17 @@ static enum mcomp_status as_boolean(struct call *call, enum mcomp_status status)
 
 static enum mcomp_status run_put(struct call *call)
 {
-    enum mcomp_put_condition when = option(call, "if_absent") ? MCOMP_PUT_IF_ABSENT : option(call, "if_present") ? MCOMP_PUT_IF_PRESENT : MCOMP_PUT_ALWAYS;
-    const struct mcomp_put_options options = {option(call, "expire_ms"), (int)option(call, "keep_expiry"), when, (int)option(call, "if_version"), version};
+    enum mcomp_put_condition when = option(call, "if_absent")    ? MCOMP_PUT_IF_ABSENT
+                                    : option(call, "if_present") ? MCOMP_PUT_IF_PRESENT
+                                                                 : MCOMP_PUT_ALWAYS;
+    const struct mcomp_put_options options = {option(call, "expire_ms"), (int)option(call, "keep_expiry"), when,
+                                              (int)option(call, "if_version"), version};
     if (options.keep_expiry || options.check_version)
         return call->txn ? mcomp_txn_dict_put_with(call->txn, DICT_KEY, call->value, &options, &error)
                          : as_boolean(call, mcomp_dict_put_with(DICT_KEY, call->value, &options, NULL, LAST_ARGUMENTS));
     return call->txn ? mcomp_txn_dict_put(call->txn, DICT_KEY, call->value, option(call, "expire_ms"), when, &error)
-                     : as_boolean(call, mcomp_dict_put(DICT_KEY, call->value, option(call, "expire_ms"), when, NULL, LAST_ARGUMENTS));
+                     : as_boolean(call, mcomp_dict_put(DICT_KEY, call->value, option(call, "expire_ms"), when, NULL,
+                                                       LAST_ARGUMENTS));
 }
 
 static enum mcomp_status run_get(struct call *call)
@@ -128,7 +142,8 @@ static enum mcomp_status run_remove(struct call *call)
     if (option(call, "if_version"))
         return call->txn ? mcomp_txn_dict_remove_if_version(call->txn, DICT_KEY, version, &error)
                          : as_boolean(call, mcomp_dict_remove_if_version(DICT_KEY, version, LAST_ARGUMENTS));
-    return call->txn ? mcomp_txn_dict_remove(call->txn, DICT_KEY, &error) : as_boolean(call, mcomp_dict_remove(DICT_KEY, NULL, LAST_ARGUMENTS));
+    return call->txn ? mcomp_txn_dict_remove(call->txn, DICT_KEY, &error)
+                     : as_boolean(call, mcomp_dict_remove(DICT_KEY, NULL, LAST_ARGUMENTS));
 }
 
 static enum mcomp_status run_add(struct call *call)
@@ -190,13 +205,15 @@ static enum mcomp_status run_count(struct call *call)
 
 static int collect_entry(void *all, const struct mcomp_dict_entry *entry)
 {
-    return json_array_append_new(all, json_pack("[oo]", tag(mcomp_bytes(MCOMP_VALUE_TEXT, entry->key, entry->key_bytes)), tag(entry->value)));
+    return json_array_append_new(
+        all, json_pack("[oo]", tag(mcomp_bytes(MCOMP_VALUE_TEXT, entry->key, entry->key_bytes)), tag(entry->value)));
 }
 
 static enum mcomp_status run_items(struct call *call)
 {
     const struct mcomp_value prefix = untag(json_object_get(call->step, "prefix"));
-    enum mcomp_status status = mcomp_dict_scan_prefix(call->dict, prefix.data, prefix.bytes, 0, collect_entry, call->result = json_array(), LAST_ARGUMENTS);
+    enum mcomp_status status = mcomp_dict_scan_prefix(call->dict, prefix.data, prefix.bytes, 0, collect_entry,
+                                                      call->result = json_array(), LAST_ARGUMENTS);
     free_untagged(prefix);
     return status;
 }
@@ -245,7 +262,9 @@ static enum mcomp_status run_get_many(struct call *call)
     enum mcomp_status status = mcomp_dict_get_many(call->dict, batch.keys, batch.values, batch.count, LAST_ARGUMENTS);
     call->result = json_array();
     for (size_t i = 0; i < batch.count; i++) {
-        json_array_append_new(call->result, batch.values[i].type == MCOMP_VALUE_NONE ? json_array() : json_pack("[o]", tag(batch.values[i])));
+        json_array_append_new(call->result, batch.values[i].type == MCOMP_VALUE_NONE
+                                                ? json_array()
+                                                : json_pack("[o]", tag(batch.values[i])));
         mcomp_value_free(&batch.values[i]);
     }
     free_batch(&batch);
@@ -255,7 +274,8 @@ static enum mcomp_status run_get_many(struct call *call)
 static enum mcomp_status run_put_many(struct call *call)
 {
     struct batch batch = untag_batch(call);
-    enum mcomp_status status = mcomp_dict_put_many(call->dict, batch.keys, batch.values, batch.count, option(call, "expire_ms"), LAST_ARGUMENTS);
+    enum mcomp_status status = mcomp_dict_put_many(call->dict, batch.keys, batch.values, batch.count,
+                                                   option(call, "expire_ms"), LAST_ARGUMENTS);
     free_batch(&batch);
     return status;
 }
@@ -274,13 +294,15 @@ static enum mcomp_status run_remove_many(struct call *call)
 
 static struct mcomp_limit limit_option(const struct call *call)
 {
-    return (struct mcomp_limit){option(call, "count") ? (uint32_t)option(call, "count") : 1, (uint32_t)option(call, "limit"), option(call, "per_ms")};
+    return (struct mcomp_limit){option(call, "count") ? (uint32_t)option(call, "count") : 1,
+                                (uint32_t)option(call, "limit"), option(call, "per_ms")};
 }
 
 static enum mcomp_status run_allow(struct call *call)
 {
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status = (option(call, "strict") ? mcomp_dict_allow_strict : mcomp_dict_allow)(DICT_KEY, limit_option(call), &answer, LAST_ARGUMENTS);
+    enum mcomp_status status = (option(call, "strict") ? mcomp_dict_allow_strict : mcomp_dict_allow)(
+        DICT_KEY, limit_option(call), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;
 }
@@ -288,7 +310,8 @@ static enum mcomp_status run_allow(struct call *call)
 static enum mcomp_status run_peek(struct call *call)
 {
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status = mcomp_dict_peek(DICT_KEY, limit_option(call), (int)option(call, "strict"), &answer, LAST_ARGUMENTS);
+    enum mcomp_status status =
+        mcomp_dict_peek(DICT_KEY, limit_option(call), (int)option(call, "strict"), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;
 }
@@ -304,8 +327,9 @@ static enum mcomp_status run_reset_limit(struct call *call)
 
 static enum mcomp_status run_push(struct call *call)
 {
-    return call->txn ? mcomp_txn_jobs_put(call->txn, call->handle->jobs, call->value, option(call, "delay_ms"), NULL, &error)
-                     : mcomp_jobs_put(call->handle->jobs, call->value, option(call, "delay_ms"), NULL, LAST_ARGUMENTS);
+    return call->txn
+               ? mcomp_txn_jobs_put(call->txn, call->handle->jobs, call->value, option(call, "delay_ms"), NULL, &error)
+               : mcomp_jobs_put(call->handle->jobs, call->value, option(call, "delay_ms"), NULL, LAST_ARGUMENTS);
 }
 
 static enum mcomp_status run_take(struct call *call)
@@ -318,15 +342,17 @@ static enum mcomp_status run_take(struct call *call)
 
 static enum mcomp_status run_done(struct call *call)
 {
-    return call->txn ? mcomp_txn_jobs_done(call->txn, QUEUE_JOB, &error) : as_boolean(call, mcomp_jobs_done(QUEUE_JOB, LAST_ARGUMENTS));
+    return call->txn ? mcomp_txn_jobs_done(call->txn, QUEUE_JOB, &error)
+                     : as_boolean(call, mcomp_jobs_done(QUEUE_JOB, LAST_ARGUMENTS));
 }
 
 static enum mcomp_status run_retry_with_error(struct call *call)
 {
     const struct mcomp_value reason = untag(json_object_get(call->step, "error"));
     uint64_t delay_ms = option(call, "delay_ms");
-    enum mcomp_status status = call->txn ? mcomp_txn_jobs_retry_with_error(call->txn, QUEUE_JOB, delay_ms, reason.data, &error)
-                                         : as_boolean(call, mcomp_jobs_retry_with_error(QUEUE_JOB, delay_ms, reason.data, LAST_ARGUMENTS));
+    enum mcomp_status status =
+        call->txn ? mcomp_txn_jobs_retry_with_error(call->txn, QUEUE_JOB, delay_ms, reason.data, &error)
+                  : as_boolean(call, mcomp_jobs_retry_with_error(QUEUE_JOB, delay_ms, reason.data, LAST_ARGUMENTS));
     free_untagged(reason);
     return status;
 }
@@ -343,7 +369,8 @@ static enum mcomp_status run_counts(struct call *call)
 {
     struct mcomp_jobs_counts counts = {0};
     enum mcomp_status status = mcomp_jobs_count(call->handle->jobs, &counts, LAST_ARGUMENTS);
-    call->result = json_pack("[oooo]", tag_count(counts.waiting), tag_count(counts.delayed), tag_count(counts.taken), tag_count(counts.failed));
+    call->result = json_pack("[oooo]", tag_count(counts.waiting), tag_count(counts.delayed), tag_count(counts.taken),
+                             tag_count(counts.failed));
     return status;
 }
 
@@ -365,12 +392,14 @@ static enum mcomp_status run_failed(struct call *call)
 
 static enum mcomp_status run_push_unique(struct call *call)
 {
-    uint64_t period_ms = option(call, "period_ms"), delay_ms = option(call, "delay_ms"), *number = &call->handle->number;
+    uint64_t period_ms = option(call, "period_ms"), delay_ms = option(call, "delay_ms"),
+             *number = &call->handle->number;
     int added = 0;
     if (call->txn)
         return mcomp_txn_jobs_put_unique(call->txn, QUEUE_KEY, call->value, delay_ms, number, NULL, &error);
-    enum mcomp_status status = period_ms ? mcomp_jobs_put_periodic(QUEUE_KEY, call->value, period_ms, number, &added, NULL, LAST_ARGUMENTS)
-                                         : mcomp_jobs_put_unique(QUEUE_KEY, call->value, delay_ms, number, &added, LAST_ARGUMENTS);
+    enum mcomp_status status =
+        period_ms ? mcomp_jobs_put_periodic(QUEUE_KEY, call->value, period_ms, number, &added, NULL, LAST_ARGUMENTS)
+                  : mcomp_jobs_put_unique(QUEUE_KEY, call->value, delay_ms, number, &added, LAST_ARGUMENTS);
     call->result = json_boolean(added);
     return status;
 }
@@ -378,8 +407,9 @@ static enum mcomp_status run_push_unique(struct call *call)
 static enum mcomp_status run_lookup(struct call *call)
 {
     struct mcomp_job_info info = {0};
-    enum mcomp_status status = json_object_get(call->step, "key") ? mcomp_jobs_get_by_key(QUEUE_KEY, &info, LAST_ARGUMENTS)
-                                                                  : mcomp_jobs_get(call->handle->jobs, call->handle->number, &info, LAST_ARGUMENTS);
+    enum mcomp_status status = json_object_get(call->step, "key")
+                                   ? mcomp_jobs_get_by_key(QUEUE_KEY, &info, LAST_ARGUMENTS)
+                                   : mcomp_jobs_get(call->handle->jobs, call->handle->number, &info, LAST_ARGUMENTS);
     call->result = json_pack("[oo]", tag(info.job.value), tag_count(info.job.state));
     mcomp_value_free(&info.job.value);
     return status;
@@ -387,8 +417,9 @@ static enum mcomp_status run_lookup(struct call *call)
 
 static enum mcomp_status run_cancel(struct call *call)
 {
-    enum mcomp_status status = json_object_get(call->step, "key") ? mcomp_jobs_cancel_by_key(QUEUE_KEY, LAST_ARGUMENTS)
-                                                                  : mcomp_jobs_cancel(call->handle->jobs, call->handle->number, LAST_ARGUMENTS);
+    enum mcomp_status status = json_object_get(call->step, "key")
+                                   ? mcomp_jobs_cancel_by_key(QUEUE_KEY, LAST_ARGUMENTS)
+                                   : mcomp_jobs_cancel(call->handle->jobs, call->handle->number, LAST_ARGUMENTS);
     return as_boolean(call, status == MCOMP_FAILED_PRECONDITION ? MCOMP_NOT_FOUND : status);
 }
 
@@ -399,7 +430,9 @@ static void collect_error(void *all, const struct mcomp_job_info *info)
     size_t at = 0;
     while (at < json_array_size(all) && json_integer_value(json_array_get(json_array_get(all, at), 0)) < number)
         at++;
-    json_array_insert_new(all, at, json_pack("[I[oob]]", number, tag(info->job.value), tag(mcomp_text(info->error)), info->failed_at_ms > 0));
+    json_array_insert_new(
+        all, at,
+        json_pack("[I[oob]]", number, tag(info->job.value), tag(mcomp_text(info->error)), info->failed_at_ms > 0));
 }
 
 static enum mcomp_status run_errors(struct call *call)
@@ -408,7 +441,8 @@ static enum mcomp_status run_errors(struct call *call)
     uint64_t cursor = 0;
     enum mcomp_status status;
     do
-        status = mcomp_jobs_list(call->handle->jobs, 1, (uint32_t)option(call, "page"), &cursor, collect_error, all, LAST_ARGUMENTS);
+        status = mcomp_jobs_list(call->handle->jobs, 1, (uint32_t)option(call, "page"), &cursor, collect_error, all,
+                                 LAST_ARGUMENTS);
     while (status == MCOMP_OK && cursor > 0);
     call->result = json_array();
     for (size_t i = 0; i < json_array_size(all); i++)
@@ -471,7 +505,8 @@ static int collect_log_entry(void *all, const struct mcomp_log_entry *entry)
 
 static enum mcomp_status run_read(struct call *call)
 {
-    return mcomp_log_read(call->handle->log, option(call, "after"), 0, collect_log_entry, call->result = json_array(), LAST_ARGUMENTS);
+    return mcomp_log_read(call->handle->log, option(call, "after"), 0, collect_log_entry, call->result = json_array(),
+                          LAST_ARGUMENTS);
 }
 
 static enum mcomp_status run_state(struct call *call)
@@ -522,22 +557,50 @@ static const struct operation {
     const char *name;
     enum target target;
     enum mcomp_status (*run)(struct call *call);
-} operations[] = {
-    {"put", DICT, run_put}, {"get", DICT, run_get}, {"pop", DICT, run_pop}, {"remove", DICT, run_remove}, {"add", DICT, run_add}, {"renew", DICT, run_renew},
-    {"count", DICT, run_count}, {"items", DICT, run_items}, {"clear", DICT, run_clear}, {"allow", DICT, run_allow},
-    {"ttl", DICT, run_ttl}, {"persist", DICT, run_persist}, {"entry", DICT, run_entry}, {"check", DICT, run_check}, {"double", DICT, run_double},
-    {"get_many", DICT, run_get_many}, {"put_many", DICT, run_put_many}, {"remove_many", DICT, run_remove_many},
-    {"peek", DICT, run_peek}, {"reset_limit", DICT, run_reset_limit},
-    {"push_unique", QUEUE, run_push_unique}, {"lookup", QUEUE, run_lookup}, {"cancel", QUEUE, run_cancel}, {"errors", QUEUE, run_errors},
-    {"retry_failed", QUEUE, run_retry_failed}, {"remove_failed", QUEUE, run_remove_failed}, {"take_any", QUEUE, run_take_any},
-    {"push", QUEUE, run_push}, {"take", QUEUE, run_take}, {"done", QUEUE, run_done}, {"retry", QUEUE, run_retry}, {"counts", QUEUE, run_counts},
-    {"failed", QUEUE, run_failed}, {"append", LOG, run_append}, {"read", LOG, run_read}, {"state", LOG, run_state},
-    {"transaction", NONE, run_transaction}, {"reset", NONE, run_reset}};
+} operations[] = {{"put", DICT, run_put},
+                  {"get", DICT, run_get},
+                  {"pop", DICT, run_pop},
+                  {"remove", DICT, run_remove},
+                  {"add", DICT, run_add},
+                  {"renew", DICT, run_renew},
+                  {"count", DICT, run_count},
+                  {"items", DICT, run_items},
+                  {"clear", DICT, run_clear},
+                  {"allow", DICT, run_allow},
+                  {"ttl", DICT, run_ttl},
+                  {"persist", DICT, run_persist},
+                  {"entry", DICT, run_entry},
+                  {"check", DICT, run_check},
+                  {"double", DICT, run_double},
+                  {"get_many", DICT, run_get_many},
+                  {"put_many", DICT, run_put_many},
+                  {"remove_many", DICT, run_remove_many},
+                  {"peek", DICT, run_peek},
+                  {"reset_limit", DICT, run_reset_limit},
+                  {"push_unique", QUEUE, run_push_unique},
+                  {"lookup", QUEUE, run_lookup},
+                  {"cancel", QUEUE, run_cancel},
+                  {"errors", QUEUE, run_errors},
+                  {"retry_failed", QUEUE, run_retry_failed},
+                  {"remove_failed", QUEUE, run_remove_failed},
+                  {"take_any", QUEUE, run_take_any},
+                  {"push", QUEUE, run_push},
+                  {"take", QUEUE, run_take},
+                  {"done", QUEUE, run_done},
+                  {"retry", QUEUE, run_retry},
+                  {"counts", QUEUE, run_counts},
+                  {"failed", QUEUE, run_failed},
+                  {"append", LOG, run_append},
+                  {"read", LOG, run_read},
+                  {"state", LOG, run_state},
+                  {"transaction", NONE, run_transaction},
+                  {"reset", NONE, run_reset}};
 
 static enum mcomp_status open_target(struct call *call, enum target target)
 {
     const char *name = json_string_value(json_object_get(call->step, "name"));
-    const struct mcomp_dict_options dict = {.cache = (int)option(call, "cache"), .nodes = (uint32_t)option(call, "nodes")};
+    const struct mcomp_dict_options dict = {.cache = (int)option(call, "cache"),
+                                            .nodes = (uint32_t)option(call, "nodes")};
     const struct mcomp_jobs_options jobs = {.attempts = (uint32_t)option(call, "attempts")};
     uint64_t grid = option(call, "grid");
     struct handle *handle = handles;
@@ -551,7 +614,9 @@ static enum mcomp_status open_target(struct call *call, enum target target)
         return handle->jobs ? MCOMP_OK : mcomp_jobs_open(grids[grid], name, &jobs, &handle->jobs, LAST_ARGUMENTS);
     if (target == LOG)
         return handle->log ? MCOMP_OK : mcomp_log_open(grids[grid], name, NULL, &handle->log, LAST_ARGUMENTS);
-    enum mcomp_status status = handle->dict[dict.cache] ? MCOMP_OK : mcomp_dict_open(grids[grid], name, &dict, &handle->dict[dict.cache], LAST_ARGUMENTS);
+    enum mcomp_status status =
+        handle->dict[dict.cache] ? MCOMP_OK
+                                 : mcomp_dict_open(grids[grid], name, &dict, &handle->dict[dict.cache], LAST_ARGUMENTS);
     call->dict = handle->dict[dict.cache];
     return status;
 }
@@ -559,7 +624,10 @@ static enum mcomp_status open_target(struct call *call, enum target target)
 /** Runs a step, or adds it to `txn`. Stores its result in `reply`, unless that is NULL. */
 static enum mcomp_status run_step(const json_t *step, struct mcomp_txn *txn, json_t *reply)
 {
-    struct call call = {.step = step, .key = untag(json_object_get(step, "key")), .value = untag(json_object_get(step, "value")), .txn = txn};
+    struct call call = {.step = step,
+                        .key = untag(json_object_get(step, "key")),
+                        .value = untag(json_object_get(step, "value")),
+                        .txn = txn};
     const struct operation *operation = operations;
     while (strcmp(operation->name, json_string_value(json_object_get(step, "op"))) != 0)
         if (++operation == operations + sizeof operations / sizeof *operations)
@@ -568,7 +636,10 @@ static enum mcomp_status run_step(const json_t *step, struct mcomp_txn *txn, jso
     if (status == MCOMP_OK)
         status = operation->run(&call);
     if (reply && status == MCOMP_OK)
-        json_object_set_new(reply, "value", call.result ? json_incref(call.result) : call.found.type ? tag(call.found) : json_null());
+        json_object_set_new(reply, "value",
+                            call.result       ? json_incref(call.result)
+                            : call.found.type ? tag(call.found)
+                                              : json_null());
     json_decref(call.result);
     mcomp_value_free(&call.found);
     free_untagged(call.key);

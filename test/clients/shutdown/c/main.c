@@ -44,7 +44,8 @@ static void work(struct mcomp *grid, char **names, size_t count)
     struct mcomp_jobs *queues[QUEUES_MAX] = {0};
     for (size_t i = 0; i < count; i++)
         check(mcomp_jobs_open(grid, names[i], NULL, &queues[i], T, &error));
-    check(mcomp_worker_open(queues, count, &(struct mcomp_worker_options){.lease_ms = DAY_MS, .grace_ms = DAY_MS}, &worker, &error));
+    check(mcomp_worker_open(queues, count, &(struct mcomp_worker_options){.lease_ms = DAY_MS, .grace_ms = DAY_MS},
+                            &worker, &error));
     sigaction(SIGTERM, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, NULL);
     check(mcomp_worker_run(worker, handle, NULL, &error));
     signal(SIGTERM, SIG_IGN);

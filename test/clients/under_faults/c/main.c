@@ -40,13 +40,15 @@ static void cache(struct mcomp *grid, const char *name, int count)
 {
     struct mcomp_dict *pages;
     (void)name;
-    succeeded(mcomp_dict_open(grid, "pages", &(struct mcomp_dict_options){.cache = 1, .bytes = 1 << 20}, &pages, T, &error));
+    succeeded(
+        mcomp_dict_open(grid, "pages", &(struct mcomp_dict_options){.cache = 1, .bytes = 1 << 20}, &pages, T, &error));
     for (int i = 0; i < count; i++) {
         snprintf(text, sizeof text, "page %d %02000d", i, 0);
         if (succeeded(mcomp_dict_get(pages, key, format_key("/", i), &found, T, &error)))
             check(strncmp(found.data, text, strcspn(text + 5, " ") + 6) == 0);
         else
-            succeeded(mcomp_dict_put(pages, key, strlen(key), mcomp_text(text), 3600000, MCOMP_PUT_ALWAYS, NULL, T, &error));
+            succeeded(
+                mcomp_dict_put(pages, key, strlen(key), mcomp_text(text), 3600000, MCOMP_PUT_ALWAYS, NULL, T, &error));
     }
     mcomp_dict_close(pages);
 }
@@ -73,7 +75,8 @@ static void sessions(struct mcomp *grid, const char *name, int count)
         snprintf(text, sizeof text, "{\"number\":%d}", i);
         succeeded(mcomp_dict_put(sessions, name, strlen(name), mcomp_json(text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
         succeeded(mcomp_dict_add(sessions, "visits", 6, mcomp_integer(1), 0, NULL, T, &error));
-        check(succeeded(mcomp_dict_get(sessions, name, strlen(name), &found, T, &error)) && strcmp(found.data, text) == 0);
+        check(succeeded(mcomp_dict_get(sessions, name, strlen(name), &found, T, &error)) &&
+              strcmp(found.data, text) == 0);
     }
     mcomp_dict_close(sessions);
 }
@@ -120,7 +123,8 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*run)(struct mcomp *grid, const char *name, int count);
-    } tasks[] = {{"cache", cache}, {"limiter", limiter}, {"sessions", sessions}, {"log", events}, {"put", put}, {"work", work}};
+    } tasks[] = {{"cache", cache}, {"limiter", limiter}, {"sessions", sessions},
+                 {"log", events},  {"put", put},         {"work", work}};
     struct mcomp *grid;
     if (argc != 4)
         return 2;

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """url.json: connection strings with their parsed values or errors. All clients must give identical error messages."""
+
 ABOUT = "Connection strings: README.md tells the form."
 
 ADDRESS = "address {} is not valid: write HOST:PORT, or [IPv6]:PORT"
@@ -32,20 +33,39 @@ VALID = [
     ("ampersand_at_end", NODE + "?timeout=1s&", {"timeout_ms": 1000}),
     ("grid_encoded", NODE + "/pro%64uction", {"grid": "production"}),
     ("longest_grid", NODE + "/" + "a" * 64, {"grid": "a" * 64}),
-    ("three_nodes", "mcomp://10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100/g", {"addresses": ["10.0.0.1:7100", "10.0.0.2:7100", "10.0.0.3:7100"], "grid": "g"}),
+    (
+        "three_nodes",
+        "mcomp://10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100/g",
+        {"addresses": ["10.0.0.1:7100", "10.0.0.2:7100", "10.0.0.3:7100"], "grid": "g"},
+    ),
     ("commas_encoded", "mcomp://a:1%2Cb:1", {"addresses": ["a:1", "b:1"]}),
     ("host_name", "mcomp://Node-1.Example:7100/demo", {"addresses": ["node-1.example:7100"], "grid": "demo"}),
     ("ipv6", "mcomp://[2001:DB8:0::1]:7100,[::1]:7101", {"addresses": ["[2001:db8::1]:7100", "[::1]:7101"]}),
     ("ipv6_zone", "mcomp://[fe80::1%25eth0]:7100/g", {"addresses": ["[fe80::1%eth0]:7100"], "grid": "g"}),
     ("same_host_other_port", "mcomp://a:1,a:2", {"addresses": ["a:1", "a:2"]}),
-    ("most_addresses", "mcomp://" + ",".join(f"a:{port}" for port in range(1, 257)), {"addresses": [f"a:{port}" for port in range(1, 257)]}),
+    (
+        "most_addresses",
+        "mcomp://" + ",".join(f"a:{port}" for port in range(1, 257)),
+        {"addresses": [f"a:{port}" for port in range(1, 257)]},
+    ),
     ("times", NODE + "?timeout=500ms&connect_timeout=2s", {"timeout_ms": 500, "connect_timeout_ms": 2000}),
     ("minutes", NODE + "/?connect_timeout=090s&timeout=2min", {"timeout_ms": 120000, "connect_timeout_ms": 90000}),
-    ("longest_time", NODE + "?timeout=24h&connect_timeout=86400000ms", {"timeout_ms": 86400000, "connect_timeout_ms": 86400000}),
-    ("certificates", NODE + "/demo?ca=/etc/mcomp/ca.crt&cert=ana.crt&key=ana.key",
-     {"grid": "demo", "ca": "/etc/mcomp/ca.crt", "cert": "ana.crt", "key": "ana.key"}),
+    (
+        "longest_time",
+        NODE + "?timeout=24h&connect_timeout=86400000ms",
+        {"timeout_ms": 86400000, "connect_timeout_ms": 86400000},
+    ),
+    (
+        "certificates",
+        NODE + "/demo?ca=/etc/mcomp/ca.crt&cert=ana.crt&key=ana.key",
+        {"grid": "demo", "ca": "/etc/mcomp/ca.crt", "cert": "ana.crt", "key": "ana.key"},
+    ),
     ("authority_only", NODE + "?ca=ca.crt", {"ca": "ca.crt"}),
-    ("path_encoded", NODE + "?ca=/home/J%C3%B6rg%20%40%20work/a%26b%3Fc%23d%25.crt", {"ca": "/home/Jörg @ work/a&b?c#d%.crt"}),
+    (
+        "path_encoded",
+        NODE + "?ca=/home/J%C3%B6rg%20%40%20work/a%26b%3Fc%23d%25.crt",
+        {"ca": "/home/Jörg @ work/a&b?c#d%.crt"},
+    ),
     ("plus_is_no_space", NODE + "?client_name=a+b=c/d?e", {"client_name": "a+b=c/d?e"}),
     ("longest_client_name", NODE + "?client_name=" + "%C3%A9" * 32, {"client_name": "é" * 32}),
 ]
@@ -68,7 +88,11 @@ REFUSED = [
     ("any_ipv6_address", "mcomp://[::]:7100", ADDRESS.format(1)),
     ("comma_at_end", "mcomp://a:1,", ADDRESS.format(2)),
     ("address_twice", "mcomp://a:1,b:1,A:01", "address 3 is the same as address 1"),
-    ("too_many_addresses", "mcomp://" + ",".join(f"a:{port}" for port in range(1, 258)), "it has more than 256 addresses"),
+    (
+        "too_many_addresses",
+        "mcomp://" + ",".join(f"a:{port}" for port in range(1, 258)),
+        "it has more than 256 addresses",
+    ),
     ("password", "mcomp://ana:secret@10.0.0.1:7100", PASSWORD),
     ("password_with_slash", "mcomp://ana:se/c?r#et@10.0.0.1:7100", PASSWORD),
     ("space", NODE + "/de mo", CHARACTERS),
@@ -111,10 +135,16 @@ REFUSED = [
     ("path_too_long", NODE + "?ca=" + "a" * 4096, "ca is longer than 4095 bytes"),
     ("cert_alone", NODE + "?ca=a&cert=b", "cert and key belong together: give both"),
     ("key_alone", NODE + "?key=b", "cert and key belong together: give both"),
-    ("no_authority", NODE + "?cert=a&key=b", "cert and key need ca, the file with the certificate of the grid's authority"),
+    (
+        "no_authority",
+        NODE + "?cert=a&key=b",
+        "cert and key need ca, the file with the certificate of the grid's authority",
+    ),
 ]
 
 
 def cases():
-    valid = [{"name": name, "url": url, "ok": {"addresses": ["10.0.0.1:7100"], **fields}} for name, url, fields in VALID]
+    valid = [
+        {"name": name, "url": url, "ok": {"addresses": ["10.0.0.1:7100"], **fields}} for name, url, fields in VALID
+    ]
     return valid + [{"name": name, "url": url, "error": error} for name, url, error in REFUSED]

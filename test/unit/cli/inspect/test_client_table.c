@@ -9,9 +9,21 @@
 #include "cli/inspect/client_table.h"
 
 static const struct mcomp_client clients[] = {
-    {.user = "user ana", .program = "fill", .process_id = 7, .address = "10.0.0.7:1", .connected_ms = 5, .requests = 1, .total = {1, 10, 2, 20, 3}},
+    {.user = "user ana",
+     .program = "fill",
+     .process_id = 7,
+     .address = "10.0.0.7:1",
+     .connected_ms = 5,
+     .requests = 1,
+     .total = {1, 10, 2, 20, 3}},
     {.user = "user ana", .program = "fill", .process_id = 8, .address = "10.0.0.7:2", .total = {.read_bytes = 1000}},
-    {.user = "user ana", .program = "fill", .process_id = 7, .address = "10.0.0.7:3", .connected_ms = 9, .requests = 2, .total = {1, 10, 2, 20, 3},
+    {.user = "user ana",
+     .program = "fill",
+     .process_id = 7,
+     .address = "10.0.0.7:3",
+     .connected_ms = 9,
+     .requests = 2,
+     .total = {1, 10, 2, 20, 3},
      .rate = {.written_bytes = 1}},
     {.user = "user ana", .program = "fill", .process_id = 7, .address = "10.0.0.70:1"}, /* another machine */
     {.user = "user bo", .program = "fill", .process_id = 7, .address = "10.0.0.7:4"},
@@ -26,7 +38,8 @@ static void connections_of_a_program_are_added_up(void **state)
         rows[i] = client_row_from_client(&clients[i], (uint32_t)i);
     assert_int_equal(client_rows_merge(rows, COUNT), 4);
     client_rows_sort(rows, 4);
-    assert_int_equal(rows[0].client->process_id, 7); /* this client comes first because it is writing now, if only one byte */
+    /* this client comes first because it is writing now, if only one byte */
+    assert_int_equal(rows[0].client->process_id, 7);
     assert_int_equal(rows[0].connections, 2);
     assert_int_equal(rows[0].connected_ms, 9);
     assert_int_equal(rows[0].requests, 3);
@@ -52,6 +65,7 @@ static void connections_can_be_listed_separately(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(connections_of_a_program_are_added_up), cmocka_unit_test(connections_can_be_listed_separately)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(connections_of_a_program_are_added_up),
+                                       cmocka_unit_test(connections_can_be_listed_separately)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

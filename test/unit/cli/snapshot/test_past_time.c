@@ -15,7 +15,8 @@
 #define S UINT64_C(1000000000)
 #define NOON (UINT64_C(1798027200) * S) /* 2026-12-23 12:00:00 UTC */
 
-/* A POSIX rule, so that no zoneinfo files are needed. Clocks change at 1:00 UTC on the last Sunday of March and October. */
+/* A POSIX rule, so that no zoneinfo files are needed. Clocks change at 1:00 UTC on the last Sunday of March and
+ * October. */
 #define BERLIN "CET-1CEST,M3.5.0,M10.5.0/3"
 
 static void set_time_zone(const char *zone)
@@ -89,13 +90,13 @@ static void output_of_other_programs_is_accepted(void **state)
         "2026-12-23 04:00:00-08",
         "2026-12-23 13:00:00 +0100",
         "2026-12-23t12:00:00z",
-        "Wed Dec 23 13:00:00 CET 2026",        /* date */
+        "Wed Dec 23 13:00:00 CET 2026", /* date */
         "Wed Dec 23 01:00:00 PM CET 2026",
-        "Wed, 23 Dec 2026 13:00:00 +0100",     /* date -R */
-        "Wed 2026-12-23 13:00:00 CET",         /* systemd */
-        "2026-12-23 12:00:00.000 UTC",         /* as printed by `mcomp snapshot show` */
-        "20261223T120000Z",                    /* in a snapshot's name */
-        "1798027200000000000",                 /* cut_utc_ns in JSON */
+        "Wed, 23 Dec 2026 13:00:00 +0100", /* date -R */
+        "Wed 2026-12-23 13:00:00 CET",     /* systemd */
+        "2026-12-23 12:00:00.000 UTC",     /* as printed by `mcomp snapshot show` */
+        "20261223T120000Z",                /* in a snapshot's name */
+        "1798027200000000000",             /* cut_utc_ns in JSON */
         "1798027200000",
         "1:00 pm",
         "7:00-05:00",
@@ -117,7 +118,8 @@ static void time_without_date_is_the_most_recent(void **state)
     (void)state;
     set_time_zone("UTC0");
     assert_int_equal(parse("12:00:01", NOON), NOON - 86399 * S); /* yesterday */
-    assert_int_equal(parse("23:59", UINT64_C(1772323200) * S), UINT64_C(1772323140) * S); /* at the beginning of March 2026 */
+    /* at the beginning of March 2026 */
+    assert_int_equal(parse("23:59", UINT64_C(1772323200) * S), UINT64_C(1772323140) * S);
     set_time_zone("FAR-13");
     assert_int_equal(parse("00:30", NOON), NOON - 1800 * S); /* in that time zone, it is 1:00 of the next day */
 }
@@ -131,9 +133,12 @@ static void handles_daylight_saving_changes(void **state)
     assert_rejected("2026-10-25 02:30", "+02:00 for the first, or +01:00 for the second");
     assert_int_equal(parse("2026-10-25 02:30 CEST", NOON), parse("2026-10-25T00:30Z", NOON));
     assert_int_equal(parse("2026-10-25 02:30+01:00", NOON), parse("2026-10-25T01:30Z", NOON));
-    assert_int_equal(parse("2:30", parse("2026-10-25T01:10Z", NOON)), parse("2026-10-25T00:30Z", NOON)); /* the second 2:30 is yet to come */
-    assert_int_equal(parse("2:30", parse("2026-10-24T23:00Z", NOON)), parse("2026-10-24T00:30Z", NOON)); /* both are still in the future */
-    assert_int_equal(parse("2:30", parse("2026-03-29T00:10Z", NOON)), parse("2026-03-28T01:30Z", NOON)); /* 2:30 is skipped today */
+    /* the second 2:30 is yet to come */
+    assert_int_equal(parse("2:30", parse("2026-10-25T01:10Z", NOON)), parse("2026-10-25T00:30Z", NOON));
+    /* both are still in the future */
+    assert_int_equal(parse("2:30", parse("2026-10-24T23:00Z", NOON)), parse("2026-10-24T00:30Z", NOON));
+    /* 2:30 is skipped today */
+    assert_int_equal(parse("2:30", parse("2026-03-29T00:10Z", NOON)), parse("2026-03-28T01:30Z", NOON));
     assert_int_equal(parse("23:00", parse("2026-03-29T08:00Z", NOON)), parse("2026-03-28T22:00Z", NOON));
     assert_int_equal(parse("2026-10-25 03:30", NOON), parse("2026-10-25T02:30Z", NOON));
     assert_int_equal(parse("2026-10-25 01:30", NOON), parse("2026-10-24T23:30Z", NOON));
@@ -141,9 +146,33 @@ static void handles_daylight_saving_changes(void **state)
 
 static void malformed_times_are_rejected(void **state)
 {
-    const char *const senseless[] = {"", "x", "24:00", "12:60", "12", "12:0", "13:00 pm", "12:00:00.", "12:00x", "2026-13-01 12:00", "2026-12-",
-                                     "2026-12-2312:00", "2026-02-30T12:00Z", "12:00Zx", "99999999999999999999999", "12345678", "now now", "-", "-1M", "-1h 1d",
-                                     "5min", "12:00+25", "12:00+01:", "2026-12-00", "1969-12-31", "Wed", "23 Foo 2026 12:00"};
+    const char *const senseless[] = {"",
+                                     "x",
+                                     "24:00",
+                                     "12:60",
+                                     "12",
+                                     "12:0",
+                                     "13:00 pm",
+                                     "12:00:00.",
+                                     "12:00x",
+                                     "2026-13-01 12:00",
+                                     "2026-12-",
+                                     "2026-12-2312:00",
+                                     "2026-02-30T12:00Z",
+                                     "12:00Zx",
+                                     "99999999999999999999999",
+                                     "12345678",
+                                     "now now",
+                                     "-",
+                                     "-1M",
+                                     "-1h 1d",
+                                     "5min",
+                                     "12:00+25",
+                                     "12:00+01:",
+                                     "2026-12-00",
+                                     "1969-12-31",
+                                     "Wed",
+                                     "23 Foo 2026 12:00"};
     (void)state;
     set_time_zone("UTC0");
     for (size_t i = 0; i < sizeof senseless / sizeof *senseless; i++)
@@ -152,18 +181,16 @@ static void malformed_times_are_rejected(void **state)
     assert_rejected("-5", "not a valid duration");
     assert_rejected("2026-12-23 12:00:01", "still to come");
     assert_rejected("1798027201", "still to come");
-    assert_rejected("Wed Dec 23 12:30:00 CET 2026", "CET is not the local zone"); /* half an hour ago, but in the future if the zone is ignored */
+    /* half an hour ago, but in the future if the zone is ignored */
+    assert_rejected("Wed Dec 23 12:30:00 CET 2026", "CET is not the local zone");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(times_default_to_the_local_zone),
-        cmocka_unit_test(relative_times_count_back_from_now),
-        cmocka_unit_test(output_of_other_programs_is_accepted),
-        cmocka_unit_test(time_without_date_is_the_most_recent),
-        cmocka_unit_test(handles_daylight_saving_changes),
-        cmocka_unit_test(malformed_times_are_rejected),
+        cmocka_unit_test(times_default_to_the_local_zone),      cmocka_unit_test(relative_times_count_back_from_now),
+        cmocka_unit_test(output_of_other_programs_is_accepted), cmocka_unit_test(time_without_date_is_the_most_recent),
+        cmocka_unit_test(handles_daylight_saving_changes),      cmocka_unit_test(malformed_times_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A per-user client sends nothing on any connection before Impersonate is accepted, and never waits for the name service. */
+/* A per-user client sends nothing on any connection before Impersonate is accepted, and never waits for the name
+ * service. */
 #include "unit/client/fixture.h"
 
 #include <semaphore.h>
@@ -15,16 +16,19 @@ static struct mcomp_queue *queue;
 
 /* ---- a name service for which every host is 127.0.0.1 ---- */
 
-static sem_t may_answer;         /* each lookup of "slow" waits for this */
-static _Atomic bool is_gone;     /* "gone" does not resolve */
+static sem_t may_answer;     /* each lookup of "slow" waits for this */
+static _Atomic bool is_gone; /* "gone" does not resolve */
 static _Atomic unsigned failures;
 
-enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err)
+enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err);
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err);
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err)
 {
     const struct config_endpoint loopback = {.host = "127.0.0.1", .port = endpoint->port};
     while (strcmp(endpoint->host, "slow") == 0 && sem_wait(&may_answer) != 0)
@@ -49,13 +53,14 @@ static void open_client(const char *host, bool two_copies)
     struct err err;
     char text[1024];
     assert_int_equal(config_load_client(&others, seconds.config_path, &err), MCOMP_OK);
-    int used = snprintf(text, sizeof text, "grid = \"fake\"\nsegment_size = %llu\nnodes = %u\ncopies = %d\n", (unsigned long long)K, NODES, 1 + two_copies);
+    int used = snprintf(text, sizeof text, "grid = \"fake\"\nsegment_size = %llu\nnodes = %u\ncopies = %d\n",
+                        (unsigned long long)K, NODES, 1 + two_copies);
     for (uint32_t i = 0; i < NODES; i++) {
         char second[64] = "";
         if (two_copies)
             snprintf(second, sizeof second, "second_address = \"second:%u\"", others.node[i].address.port);
-        used += snprintf(text + used, sizeof text - (size_t)used, "node %u { address = \"%s:%u\" %s }\n", i, i == 0 ? host : "other",
-                         fixture.grid->config.node[i].address.port, second);
+        used += snprintf(text + used, sizeof text - (size_t)used, "node %u { address = \"%s:%u\" %s }\n", i,
+                         i == 0 ? host : "other", fixture.grid->config.node[i].address.port, second);
     }
     assert_int_equal(config_parse_client(&config, "mcomp.cfg", text, (size_t)used, &err), MCOMP_OK);
     ASSERT_OK(grid_open_as(&grid, &config, NULL, &(struct identity){0}, &fixture_options, &fixture.error));
@@ -131,7 +136,8 @@ static void it_is_repeated_on_each_connection(void **state)
 {
     (void)state;
     open_client("127.0.0.1", false);
-    SCRIPT(0, {FAKE_DROP, 1, MCOMP_OK}, {FAKE_STATUS, 1, MCOMP_RESOURCE_EXHAUSTED}, {FAKE_ANSWER, 1, MCOMP_OK}, {FAKE_DROP, 1, MCOMP_OK});
+    SCRIPT(0, {FAKE_DROP, 1, MCOMP_OK}, {FAKE_STATUS, 1, MCOMP_RESOURCE_EXHAUSTED}, {FAKE_ANSWER, 1, MCOMP_OK},
+           {FAKE_DROP, 1, MCOMP_OK});
     assert_int_equal(read_from(0), MCOMP_OK);
     assert_received(home(0), "IIIRIR");
     assert_int_equal(fake_server_connections(home(0)), 4);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Asynchronous gets and steps on a connection that is in use, where they take the client's shortest path. Whatever happens to a step there, it must take
- *  effect exactly once or report its outcome. The fake server counts the steps that it commits, and answers a get with its key. */
+/** Asynchronous gets and steps on a connection that is in use, where they take the client's shortest path. Whatever
+ *  happens to a step there, it must take effect exactly once or report its outcome. The fake server counts the steps
+ *  that it commits, and answers a get with its key. */
 #include "../fixture.h"
 
 #include <poll.h>
@@ -39,10 +40,12 @@ static const struct op *find_single_step(void)
 static void submit_add(unsigned i, uint32_t timeout_ms, mcomp_callback callback)
 {
     records[i] = (struct record){0};
-    ASSERT_OK(mcomp_queue_dict_add(queue, &dict, "n", 1, mcomp_integer(1), 0, &values[i], timeout_ms, callback, &records[i], &fixture.error));
+    ASSERT_OK(mcomp_queue_dict_add(queue, &dict, "n", 1, mcomp_integer(1), 0, &values[i], timeout_ms, callback,
+                                   &records[i], &fixture.error));
 }
 
-/** Opens a new queue, its connection and sessions, and allocates runs. Time then nearly stands still, so that the sessions stay recent. */
+/** Opens a new queue, its connection and sessions, and allocates runs. Time then nearly stands still, so that the
+ *  sessions stay recent. */
 static void warm_up(void)
 {
     mcomp_queue_close(queue);
@@ -78,7 +81,8 @@ static int setup(void **state)
 {
     if (fixture_setup(state) != 0)
         return -1;
-    dict = (struct mcomp_dict){.grid = fixture.grid, .location = {.grid = fixture.grid, .lock = PTHREAD_MUTEX_INITIALIZER}};
+    dict = (struct mcomp_dict){.grid = fixture.grid,
+                               .location = {.grid = fixture.grid, .lock = PTHREAD_MUTEX_INITIALIZER}};
     location_update(&dict.location, &(struct part_location){.part = {K, PART_BYTES, 7}}, NULL, 0, 0);
     return 0;
 }
@@ -124,9 +128,11 @@ static void pipelined_adds_return_each_sum_once(void **state)
 static void a_disturbed_step_takes_effect_once(void **state)
 {
     (void)state;
-    static const struct fake_step faults[] = {{.action = FAKE_DROP},    {.action = FAKE_DROP_AFTER}, {.action = FAKE_HALF},   {.action = FAKE_BUSY},
-                                              {.action = FAKE_GARBAGE}, {.action = FAKE_FROZEN},     {.action = FAKE_FORGET},
-                                              {.action = FAKE_STATUS, .status = MCOMP_UNAVAILABLE}};
+    static const struct fake_step faults[] = {
+        {.action = FAKE_DROP},    {.action = FAKE_DROP_AFTER},
+        {.action = FAKE_HALF},    {.action = FAKE_BUSY},
+        {.action = FAKE_GARBAGE}, {.action = FAKE_FROZEN},
+        {.action = FAKE_FORGET},  {.action = FAKE_STATUS, .status = MCOMP_UNAVAILABLE}};
     for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) {
         uint64_t before = count_commits() + DEPTH;
         start_single_step(PATIENCE_MS);
@@ -193,7 +199,8 @@ static void an_unanswered_step_is_resolved_before_its_deadline(void **state)
 {
     (void)state;
     bool is_resolved = false;
-    GROWING_TIME_OUT(timeout_ms, is_resolved) {
+    GROWING_TIME_OUT(timeout_ms, is_resolved)
+    {
         start_single_step(timeout_ms);
         SCRIPT(1, {.action = FAKE_HOLD});
         send_and_wait_for_server();
@@ -226,7 +233,8 @@ static void a_slow_callback_does_not_shorten_the_next_deadline(void **state)
     for (unsigned i = 0; i < LANES; i++)
         submit_add(i, PATIENCE_MS, stall_and_resubmit);
     mcomp_queue_flush(queue);
-    assert_true(fake_server_wait_requests(fixture.fake.servers[1], requests + LANES)); /* so that many responses arrive together, and share the clock */
+    /* so that many responses arrive together, and share the clock */
+    assert_true(fake_server_wait_requests(fixture.fake.servers[1], requests + LANES));
     while (mcomp_queue_pending(queue) > 1)
         mcomp_queue_run(queue, -1);
     const struct op *op = find_single_step();
@@ -234,7 +242,8 @@ static void a_slow_callback_does_not_shorten_the_next_deadline(void **state)
     assert_true(op->deadline_ns + op->margin_ns >= submitted_ns + PATIENCE_MS * UINT64_C(1000000));
 }
 
-/** A long step is sent from the request's memory, which cancelling frees. The server counts a damaged frame as a fault of the client. */
+/** A long step is sent from the request's memory, which cancelling frees. The server counts a damaged frame as a fault
+ *  of the client. */
 static void cancelling_a_partly_sent_step_keeps_the_stream_intact(void **state)
 {
     (void)state;
@@ -242,8 +251,9 @@ static void cancelling_a_partly_sent_step_keeps_the_stream_intact(void **state)
     warm_up();
     fake_server_pause(fixture.fake.servers[1], true);
     for (unsigned i = 0; i < DEPTH; i++)
-        ASSERT_OK(mcomp_queue_dict_put(queue, &dict, "k", 1, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, PATIENCE_MS,
-                                       record_completion, &records[i], &fixture.error));
+        ASSERT_OK(mcomp_queue_dict_put(queue, &dict, "k", 1, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0,
+                                       MCOMP_PUT_ALWAYS, NULL, PATIENCE_MS, record_completion, &records[i],
+                                       &fixture.error));
     mcomp_queue_flush(queue);
     mcomp_queue_cancel(queue);
     fixture_slow_down(1);
@@ -267,7 +277,8 @@ static void pipelined_gets_return_their_own_values(void **state)
     for (size_t round = 0; round < sizeof lengths / sizeof *lengths; round++) {
         const size_t first = lengths[round];
         for (unsigned i = 0; i < DEPTH; i++)
-            ASSERT_OK(mcomp_queue_dict_get(queue, &dict, key, first + i, &values[i], PATIENCE_MS, record_completion, &records[i], &fixture.error));
+            ASSERT_OK(mcomp_queue_dict_get(queue, &dict, key, first + i, &values[i], PATIENCE_MS, record_completion,
+                                           &records[i], &fixture.error));
         run_all(queue);
         for (unsigned i = 0; i < DEPTH; i++) {
             assert_int_equal(records[i].status, MCOMP_OK);
@@ -275,11 +286,13 @@ static void pipelined_gets_return_their_own_values(void **state)
             assert_memory_equal(values[i].data, key, first + i);
         }
     }
-    ASSERT_OK(mcomp_queue_dict_get(queue, &dict, "-", 1, &values[0], PATIENCE_MS, record_completion, &records[0], &fixture.error));
+    ASSERT_OK(mcomp_queue_dict_get(queue, &dict, "-", 1, &values[0], PATIENCE_MS, record_completion, &records[0],
+                                   &fixture.error));
     run_all(queue);
     assert_int_equal(records[0].status, MCOMP_NOT_FOUND);
     assert_string_equal(records[0].error.text, "there is no such key");
-    assert_int_equal(mcomp_queue_dict_get(queue, &dict, key, 0, NULL, 0, record_completion, NULL, NULL), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(mcomp_queue_dict_get(queue, &dict, key, 0, NULL, 0, record_completion, NULL, NULL),
+                     MCOMP_INVALID_ARGUMENT);
 }
 
 /* ---- locations ---- */

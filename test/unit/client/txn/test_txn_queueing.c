@@ -33,7 +33,8 @@ static int teardown(void **state)
 }
 
 /** Begins a transfer between accounts on different nodes, or a read of both if `amount` is 0. */
-static void begin_transfer(struct queued_txn *waiting, struct mcomp_queue *of, uint64_t from, uint64_t to, uint64_t amount)
+static void begin_transfer(struct queued_txn *waiting, struct mcomp_queue *of, uint64_t from, uint64_t to,
+                           uint64_t amount)
 {
     static uint64_t seen[2];
     *waiting = (struct queued_txn){.op = {.queue = of, .deadline_ns = NEVER}};

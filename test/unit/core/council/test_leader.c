@@ -27,10 +27,16 @@ static void start_leader(struct council *council)
 }
 
 /** Builds a message with the leader's newest token, which proves that it was sent after all earlier events. */
-static struct council_poll_request build_message(struct council *council, enum council_side side, enum council_kind wish)
+static struct council_poll_request build_message(struct council *council, enum council_side side,
+                                                 enum council_kind wish)
 {
-    return (struct council_poll_request){.node = 1, .side = side, .seen_entry = council->table.row[1].entry, .proposal = wish, .start_id = council->start[side],
-                                         .has_copy = true, .token = council_leader_next_token(council->council_leader)};
+    return (struct council_poll_request){.node = 1,
+                                         .side = side,
+                                         .seen_entry = council->table.row[1].entry,
+                                         .proposal = wish,
+                                         .start_id = council->start[side],
+                                         .has_copy = true,
+                                         .token = council_leader_next_token(council->council_leader)};
 }
 
 static void deliver(struct council *council, enum council_side side, enum council_kind wish)
@@ -46,7 +52,8 @@ static struct council_entry apply_next(struct council *council)
     if (!council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &entry))
         return (struct council_entry){.kind = COUNCIL_NOTHING};
     assert_int_equal(entry.node, 1);
-    assert_false(council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &other)); /* only one proposal at a time */
+    /* only one proposal at a time */
+    assert_false(council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &other));
     assert_true(council_table_apply(&council->table, &entry));
     return entry;
 }
@@ -165,7 +172,8 @@ static void start_both(struct council *council, const struct council_poll_reques
 
 static void later_history_beats_a_longer_journal(void **state UNUSED)
 {
-    const struct council_poll_request old = {.history = 7, .lsn = 1000}, later[] = {{.history = 3, .predecessor = 7, .lsn = 10}, {.history = 0}};
+    const struct council_poll_request old = {.history = 7, .lsn = 1000},
+                                      later[] = {{.history = 3, .predecessor = 7, .lsn = 10}, {.history = 0}};
     for (unsigned i = 0; i < 4; i++) {
         enum council_side side = i % 2;
         struct council_poll_request copy[2] = {old, old};
@@ -216,7 +224,8 @@ static void stopping_processes_stay_in_sync(void **state UNUSED)
         assert_nothing(&council);
         tick(&council, 1);
     }
-    assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, &council.table.row[1]), COUNCIL_BOTH_STOPPING);
+    assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, &council.table.row[1]),
+                     COUNCIL_BOTH_STOPPING);
     council.start[COUNCIL_HOME] = ++council.numbers;
     for (unsigned i = 0; i < 2; i++) { /* it waits for its partner, as after a power cut */
         deliver_replayed(&council, COUNCIL_HOME, 100);
@@ -282,7 +291,10 @@ static void new_council_picks_newer_copy(void **state)
     static const struct {
         uint64_t home, second;
         enum council_side primary;
-    } rows[] = {{3, COUNCIL_GENERATION_NONE, COUNCIL_HOME}, {4, 3, COUNCIL_HOME}, {3, 4, COUNCIL_SECOND}, {COUNCIL_GENERATION_NONE, 4, COUNCIL_SECOND}};
+    } rows[] = {{3, COUNCIL_GENERATION_NONE, COUNCIL_HOME},
+                {4, 3, COUNCIL_HOME},
+                {3, 4, COUNCIL_SECOND},
+                {COUNCIL_GENERATION_NONE, 4, COUNCIL_SECOND}};
     for (unsigned i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct council council = create_empty();
         enum council_side primary = rows[i].primary;
@@ -296,7 +308,8 @@ static void new_council_picks_newer_copy(void **state)
         assert_next(&council, COUNCIL_FOUND, primary);
         assert_next(&council, COUNCIL_START, COUNCIL_HOME);
         assert_int_equal(council.table.row[1].side, primary);
-        assert_true(council.table.row[1].had_backup); /* ensures that a node that lost its data is never mistaken for a new one */
+        /* ensures that a node that lost its data is never mistaken for a new one */
+        assert_true(council.table.row[1].had_backup);
         close_council(&council);
     }
 }
@@ -399,7 +412,8 @@ static void new_leader_requires_fresh_messages(void **state)
     start_leader(&council);
     report_start(&council, COUNCIL_HOME, true);
     assert_nothing(&council);
-    assert_false(council_leader_record_poll(council.council_leader, &council.table, &old)); /* the token is from the previous leader */
+    /* the token is from the previous leader */
+    assert_false(council_leader_record_poll(council.council_leader, &council.table, &old));
     assert_nothing(&council);
     deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
@@ -551,7 +565,8 @@ static void lost_proposal_is_retried(void **state)
     close_council(&council);
 }
 
-/** The leader itself may have been partitioned, so when the first process returns, the timeout for the other one restarts. */
+/** The leader itself may have been partitioned, so when the first process returns, the timeout for the other one
+ *  restarts. */
 static void timeout_restarts_after_both_were_unreachable(void **state)
 {
     (void)state;

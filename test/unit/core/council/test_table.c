@@ -21,11 +21,13 @@ static struct council_table create_table(uint32_t nodes)
     return table;
 }
 
-/** Applies an entry for node 1, based on its newest row, with fresh epoch and start numbers. Returns true if it took effect. */
+/** Applies an entry for node 1, based on its newest row, with fresh epoch and start numbers. Returns true if it took
+ *  effect. */
 static bool apply(struct council_table *table, enum council_kind kind, enum council_side side)
 {
     uint64_t number = table->last + 1;
-    return council_table_apply(table, &(struct council_entry){kind, 1, side, table->row[1].entry, kind == COUNCIL_START ? number + 100 : 0, number + 1000});
+    return council_table_apply(table, &(struct council_entry){kind, 1, side, table->row[1].entry,
+                                                              kind == COUNCIL_START ? number + 100 : 0, number + 1000});
 }
 
 static void assert_row(const struct council_table *table, enum council_side side, bool has_backup, uint64_t reign)
@@ -36,7 +38,8 @@ static void assert_row(const struct council_table *table, enum council_side side
     assert_int_equal(row->primary_epoch, reign);
 }
 
-/** Returns a table in which the home process is the primary, in the epoch of entry 1, and the second process is its backup. */
+/** Returns a table in which the home process is the primary, in the epoch of entry 1, and the second process is its
+ *  backup. */
 static struct council_table create_paired(void)
 {
     struct council_table table = create_table(NODES);
@@ -143,9 +146,10 @@ static void invalid_entries_have_no_effect(void **state)
     (void)state;
     struct council_table table = create_paired();
     const struct council_entry invalid[] = {
-        {COUNCIL_NOTHING, 1, COUNCIL_HOME, 2, 0, 9},     {(enum council_kind)5, 1, COUNCIL_HOME, 2, 0, 9}, {COUNCIL_OUT, NODES, COUNCIL_HOME, 0, 0, 9},
-        {COUNCIL_OUT, 1, (enum council_side)2, 2, 0, 9}, {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 0, 0},          {COUNCIL_START, 1, COUNCIL_HOME, 2, 0, 9},
-        {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},         {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
+        {COUNCIL_NOTHING, 1, COUNCIL_HOME, 2, 0, 9}, {(enum council_kind)5, 1, COUNCIL_HOME, 2, 0, 9},
+        {COUNCIL_OUT, NODES, COUNCIL_HOME, 0, 0, 9}, {COUNCIL_OUT, 1, (enum council_side)2, 2, 0, 9},
+        {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 0, 0},     {COUNCIL_START, 1, COUNCIL_HOME, 2, 0, 9},
+        {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},     {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
     };
     for (unsigned i = 0; i < sizeof invalid / sizeof *invalid; i++) {
         assert_false(council_table_accepts(&table, &invalid[i]));
@@ -189,7 +193,8 @@ static void entries_round_trip(void **state)
         assert_false(council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
         assert_false(council_entry_decode(&read, bytes, sizeof bytes));
         bytes[rng_below(&rng, COUNCIL_ENTRY_BYTES)] ^= (uint8_t)(1u << rng_below(&rng, 8));
-        if (council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* if it decodes, the encoding must be canonical */
+        /* if it decodes, the encoding must be canonical */
+        if (council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES)) {
             council_entry_encode(again, &read);
             assert_memory_equal(again, bytes, sizeof again);
         }
@@ -256,7 +261,9 @@ static void random_bytes_are_rejected(void **state)
     struct council_table table = create_table(NODES);
     uint8_t bytes[512];
     for (unsigned i = 0; i < 100000; i++) {
-        size_t count = rng_chance(&rng, 500) ? council_table_bytes(&table) : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES : rng_below(&rng, sizeof bytes);
+        size_t count = rng_chance(&rng, 500)   ? council_table_bytes(&table)
+                       : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES
+                                               : rng_below(&rng, sizeof bytes);
         for (size_t j = 0; j < count; j++)
             bytes[j] = (uint8_t)rng_next(&rng);
         struct council_entry entry;
@@ -282,7 +289,8 @@ static void table_grows_with_the_first_entry_for_a_node(void **state)
     assert_false(council_table_decode(&other_grid, grown, council_table_bytes(&table)));
     assert_true(council_table_decode(&voter, small, small_bytes));
     assert_row(&voter, COUNCIL_HOME, false, 0);
-    assert_false(council_table_apply(&table, &(struct council_entry){COUNCIL_START, GRID_NODES_MAX, COUNCIL_HOME, 0, 1, 1}));
+    assert_false(
+        council_table_apply(&table, &(struct council_entry){COUNCIL_START, GRID_NODES_MAX, COUNCIL_HOME, 0, 1, 1}));
     council_table_close(&table);
     council_table_close(&voter);
     council_table_close(&other_grid);

@@ -28,8 +28,8 @@ struct reply {
 struct node {
     struct lockmgr *owners;
     uint64_t now_ns, word[WORDS], memory, numbers;
-    bool frozen; /* if true, lock words cannot be written */
-    bool locked; /* if true, lock words can be neither read nor written */
+    bool frozen;   /* if true, lock words cannot be written */
+    bool locked;   /* if true, lock words can be neither read nor written */
     bool replaced; /* the memory was replaced since the previous server ran */
     uint32_t changes;
     uint64_t bytes_max; /* memory limit of the server, or 0 for 1 MiB */
@@ -74,8 +74,13 @@ static inline void node_start(struct node *node, struct lockmgr_callbacks calls,
     calls.read = node_read;
     calls.reserve = node_reserve;
     calls.arg = node;
-    struct lockmgr_options options = {.callbacks = calls, .memory_id = node->memory, .utc_ns = 1800000000u * SECOND + node->now_ns, .grace_ns = grace_ns,
-                                     .replaced = node->replaced, .bytes_max = node->bytes_max ? node->bytes_max : 1 << 20, .seed = 12345};
+    struct lockmgr_options options = {.callbacks = calls,
+                                      .memory_id = node->memory,
+                                      .utc_ns = 1800000000u * SECOND + node->now_ns,
+                                      .grace_ns = grace_ns,
+                                      .replaced = node->replaced,
+                                      .bytes_max = node->bytes_max ? node->bytes_max : 1 << 20,
+                                      .seed = 12345};
     lockmgr_close(node->owners);
     assert_int_equal(lockmgr_open(&node->owners, &options, node->now_ns, &err), MCOMP_OK);
 }

@@ -52,7 +52,8 @@ static int teardown(void **state)
 static struct client new_client(bool shared, uint32_t wait_ms)
 {
     static uint64_t owners;
-    struct client client = {.request = {.ticket = 1, .address = 8, .shared = shared, .detached = true, .wait_ms = wait_ms}};
+    struct client client = {
+        .request = {.ticket = 1, .address = 8, .shared = shared, .detached = true, .wait_ms = wait_ms}};
     owners++;
     memcpy(client.request.id.bytes + 8, &owners, sizeof owners);
     return client;
@@ -164,7 +165,8 @@ static void other_user_or_owner_cannot_use_a_grant(void **state)
 
 static void former_sharer_cannot_give_away_the_place_of_a_current_one(void **state)
 {
-    struct client former = new_client(SHARED, 0), current = new_client(SHARED, 0), writer = new_client(EXCLUSIVE, LOCKMGR_NO_LIMIT_MS);
+    struct client former = new_client(SHARED, 0), current = new_client(SHARED, 0),
+                  writer = new_client(EXCLUSIVE, LOCKMGR_NO_LIMIT_MS);
     (void)state;
     assert_true(take(&former, 0) && take(&current, 0) && release(&former, 0));
     start_server(LEASE);

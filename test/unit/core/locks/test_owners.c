@@ -63,7 +63,8 @@ static enum lockmgr_result send_request(uint32_t on, const struct lockmgr_reques
 {
     struct lockmgr_ticket *ticket = NULL;
     *reply = (struct reply){0};
-    enum lockmgr_result result = lockmgr_acquire(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
+    enum lockmgr_result result =
+        lockmgr_acquire(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
     if (result == LOCKMGR_WAITING)
         lockmgr_attach_request(ticket, reply);
     return result;
@@ -89,7 +90,8 @@ static void renew_lease(uint32_t owner)
     uint64_t lost[LOCKMGR_REPLY_MAX];
     size_t count;
     bool known;
-    assert_int_equal(lockmgr_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), LOCKMGR_DONE);
+    assert_int_equal(lockmgr_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count),
+                     LOCKMGR_DONE);
 }
 
 static uint64_t holder_count(void)
@@ -201,7 +203,8 @@ static void late_request_on_old_connection_is_rejected(void **state)
     assert_int_equal(send_request(1, &request, &a), LOCKMGR_DONE); /* the client has reconnected */
     bool held;
     assert_int_equal(lockmgr_release(node.owners, &contact[1], &request, node.now_ns, &held), LOCKMGR_DONE);
-    assert_int_equal(send_request(0, &request, &late), LOCKMGR_NEWER_CONNECTION); /* a delayed request from the old connection */
+    /* a delayed request from the old connection */
+    assert_int_equal(send_request(0, &request, &late), LOCKMGR_NEWER_CONNECTION);
     assert_int_equal(holder_count(), 0);
     request.address = 16;
     acquire(1, 1, false, 0, &a);
@@ -297,7 +300,8 @@ static size_t get_lost_tickets(uint32_t owner, uint64_t lost[LOCKMGR_REPLY_MAX])
     struct lockmgr_request request = build_request(owner, 0, false, 0);
     size_t count;
     bool known;
-    assert_int_equal(lockmgr_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), LOCKMGR_DONE);
+    assert_int_equal(lockmgr_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count),
+                     LOCKMGR_DONE);
     return count;
 }
 
@@ -387,7 +391,8 @@ static void watching_does_not_write(void **state)
     node_start(&node, calls, GRACE);
     contact[3] = (struct lockmgr_conn){.number = 4};
     assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), LOCKMGR_WAITING);
-    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &seen), LOCKMGR_WAITING);
+    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &seen),
+                     LOCKMGR_WAITING);
     node_advance(&node, 2 * GRACE);
     assert_int_equal(seen.count, 2);
     assert_int_equal(node.changes, 0);
@@ -470,7 +475,8 @@ static void watcher_is_notified_of_each_holder(void **state)
     seen = next = (struct reply){0};
     assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), LOCKMGR_WAITING);
     assert_true(seen.count == 1 && seen.view.total == 0);
-    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &next), LOCKMGR_WAITING);
+    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &next),
+                     LOCKMGR_WAITING);
     assert_int_equal(next.count, 0);
     request.name = "worker 7";
     send_request(0, &request, &a);
@@ -478,11 +484,13 @@ static void watcher_is_notified_of_each_holder(void **state)
     assert_string_equal(next.holders[0].name, "worker 7");
     assert_int_equal(next.holders[0].id, a.taken.holder);
     seen = (struct reply){0};
-    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, next.view.version, 500, node.now_ns, &seen), LOCKMGR_WAITING);
+    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, next.view.version, 500, node.now_ns, &seen),
+                     LOCKMGR_WAITING);
     node_advance(&node, 500 * MS);
     assert_true(seen.count == 1 && seen.view.version == next.view.version);
     seen = (struct reply){0};
-    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, next.view.version, 60000, node.now_ns, &seen), LOCKMGR_WAITING);
+    assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, next.view.version, 60000, node.now_ns, &seen),
+                     LOCKMGR_WAITING);
     lockmgr_on_disconnect(node.owners, &contact[3], node.now_ns);
     assert_true(seen.count == 1 && seen.result == LOCKMGR_DISCONNECTED);
 }

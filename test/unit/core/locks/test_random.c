@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Randomized lock test, with clients that follow docs/reference/protocol.md, server restarts and memory replacement. Invariants: holders exclude each other,
- *  fencing numbers increase, requests are granted in order, a free lock goes to the next waiter, and data that replaced a lock word is not overwritten. The
- *  model is a list of tickets in arrival order. */
+/** Randomized lock test, with clients that follow docs/reference/protocol.md, server restarts and memory replacement.
+ *  Invariants: holders exclude each other, fencing numbers increase, requests are granted in order, a free lock goes to
+ *  the next waiter, and data that replaced a lock word is not overwritten. The model is a list of tickets in arrival
+ *  order. */
 #include "node.h"
 
 #include <inttypes.h>
@@ -37,7 +38,8 @@ static struct client client[CLIENTS];
 static struct ticket ticket[TICKETS];
 static uint64_t orders, connections;
 static uint64_t last_number[WORDS], started_ns, replaced_ns;
-static uint64_t replacement[WORDS]; /* the data that replaced each lock word; 0 if none, or if the lock has been requested since */
+/* the data that replaced each lock word; 0 if none, or if the lock has been requested since */
+static uint64_t replacement[WORDS];
 static uint64_t current_seed; /* the current seed, or 0 */
 
 static bool has_valid_lease(const struct client *c)
@@ -45,16 +47,19 @@ static bool has_valid_lease(const struct client *c)
     return node.now_ns < c->last_contact_ns + c->lease_ms * MS;
 }
 
-/** Returns true if the client may assume that it holds the lock: its lease is valid, and it has not been disconnected for too long. */
+/** Returns true if the client may assume that it holds the lock: its lease is valid, and it has not been disconnected
+ *  for too long. */
 static bool believes_it_holds(const struct ticket *t)
 {
     const struct client *c = &client[t->client];
     bool away = !c->connected && !c->claims && node.now_ns >= c->away_ns + LOCKMGR_RECONNECT_NS;
-    bool notified = t->memory != node.memory && node.now_ns >= replaced_ns + LOCKMGR_LEASE_MS_MAX * MS; /* a KeepOwner would have reported the loss by now */
+    /* a KeepOwner would have reported the loss by now */
+    bool notified = t->memory != node.memory && node.now_ns >= replaced_ns + LOCKMGR_LEASE_MS_MAX * MS;
     return t->state == HELD && has_valid_lease(c) && !away && !notified;
 }
 
-/** Checks and records a grant. `earlier` means that it may have happened while the client was disconnected, so order is not checked. */
+/** Checks and records a grant. `earlier` means that it may have happened while the client was disconnected, so order is
+ *  not checked. */
 static void record_grant(struct ticket *t, uint64_t value, bool earlier)
 {
     uint64_t number = value >> LOCKMGR_HOLDERS_BITS;
@@ -66,10 +71,11 @@ static void record_grant(struct ticket *t, uint64_t value, bool earlier)
             assert_true(o->shared && t->shared);
             others = true;
         }
-        bool waits = o->state == WAITING && o->connection == client[o->client].contact.number && has_valid_lease(&client[o->client]) &&
-                     node.now_ns < o->waits_until_ns;
+        bool waits = o->state == WAITING && o->connection == client[o->client].contact.number &&
+                     has_valid_lease(&client[o->client]) && node.now_ns < o->waits_until_ns;
         if (waits && !earlier && !o->late && !t->late)
-            assert_true(o->order > t->order || (o->shared && t->shared)); /* shared requests are granted as a batch, in any order */
+            /* shared requests are granted as a batch, in any order */
+            assert_true(o->order > t->order || (o->shared && t->shared));
     }
     assert_true(others || t->shared || number > last_number[t->word]);
     last_number[t->word] = number;
@@ -94,7 +100,8 @@ static const struct lockmgr_callbacks calls = {.on_acquire_result = taken_cb};
 
 static struct lockmgr_request build_request(const struct ticket *t)
 {
-    struct lockmgr_request request = {.ticket = t->number, .address = 8 * t->word, .shared = t->shared, .lease_ms = client[t->client].lease_ms};
+    struct lockmgr_request request = {
+        .ticket = t->number, .address = 8 * t->word, .shared = t->shared, .lease_ms = client[t->client].lease_ms};
     request.id.bytes[0] = (uint8_t)(1 + t->client);
     if (t->state == HELD) {
         request.value = t->value;
@@ -102,7 +109,8 @@ static struct lockmgr_request build_request(const struct ticket *t)
     }
     request.waited_ns = node.now_ns - t->requested_ns;
     if (t->waits_until_ns > node.now_ns)
-        request.wait_ms = t->waits_until_ns == UINT64_MAX ? LOCKMGR_NO_LIMIT_MS : (uint32_t)((t->waits_until_ns - node.now_ns) / MS);
+        request.wait_ms =
+            t->waits_until_ns == UINT64_MAX ? LOCKMGR_NO_LIMIT_MS : (uint32_t)((t->waits_until_ns - node.now_ns) / MS);
     return request;
 }
 
@@ -144,9 +152,16 @@ static void acquire(struct rng *rng, uint32_t client_index)
     if (t == ticket + TICKETS)
         return;
     orders++;
-    *t = (struct ticket){.state = WAITING, .client = client_index, .number = orders, .order = orders, .requested_ns = node.now_ns,
-                         .word = rng_below(rng, WORDS), .shared = rng_chance(rng, 500)};
-    t->waits_until_ns = rng_chance(rng, 300) ? node.now_ns : rng_chance(rng, 500) ? UINT64_MAX : node.now_ns + rng_below(rng, 20000) * MS;
+    *t = (struct ticket){.state = WAITING,
+                         .client = client_index,
+                         .number = orders,
+                         .order = orders,
+                         .requested_ns = node.now_ns,
+                         .word = rng_below(rng, WORDS),
+                         .shared = rng_chance(rng, 500)};
+    t->waits_until_ns = rng_chance(rng, 300)   ? node.now_ns
+                        : rng_chance(rng, 500) ? UINT64_MAX
+                                               : node.now_ns + rng_below(rng, 20000) * MS;
     send_request(t);
 }
 
@@ -159,7 +174,8 @@ static void release(struct rng *rng, uint32_t client_index)
     uint64_t memory = t->memory;
     bool held, believed = believes_it_holds(t);
     t->state = NONE; /* the release may grant the lock to others immediately */
-    enum lockmgr_result result = lockmgr_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
+    enum lockmgr_result result =
+        lockmgr_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
     assert_int_equal(result, LOCKMGR_DONE);
     assert_true(held || !believed || memory != node.memory);
     client[client_index].last_contact_ns = node.now_ns;
@@ -194,8 +210,9 @@ static void reconnect(struct client *c)
 
 static void restart(uint64_t grace_ns)
 {
-    /* A shared lock's word stores only the number of holders. An expired holder that reclaims the lock after a restart would take the place of one that
-     * has not reconnected yet, which a writer could then fence off. The model leaves out that case. */
+    /* A shared lock's word stores only the number of holders. An expired holder that reclaims the lock after a restart
+     * would take the place of one that has not reconnected yet, which a writer could then fence off. The model leaves
+     * out that case. */
     for (struct ticket *t = ticket; t < ticket + TICKETS; t++)
         if (t->state == HELD && (t->memory != node.memory || (t->shared && !believes_it_holds(t))))
             t->state = NONE;
@@ -220,7 +237,8 @@ static void replace_memory(struct rng *rng)
     node.memory++;
     replaced_ns = node.now_ns;
     for (uint32_t i = 0; i < WORDS; i++)
-        replacement[i] = node.word[i] = node.word[i] >> 16 && rng_chance(rng, 500) ? node.word[i] - (1 << 16) : rng_next(rng) >> 8;
+        replacement[i] = node.word[i] =
+            node.word[i] >> 16 && rng_chance(rng, 500) ? node.word[i] - (1 << 16) : rng_next(rng) >> 8;
     for (struct ticket *t = ticket; t < ticket + TICKETS; t++)
         if (t->state == HELD && !(server_goes_on && client[t->client].connected))
             t->state = NONE; /* the client finds out on reconnect; until then only fencing protects the data */
@@ -239,7 +257,9 @@ static void renew_lease(uint32_t client_index)
     struct lock_owner_id id = {.bytes = {(uint8_t)(1 + client_index)}};
     size_t count;
     bool known;
-    assert_int_equal(lockmgr_renew(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count), LOCKMGR_DONE);
+    assert_int_equal(
+        lockmgr_renew(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count),
+        LOCKMGR_DONE);
     client[client_index].last_contact_ns = known ? node.now_ns : client[client_index].last_contact_ns;
     for (size_t i = 0; i < count; i++)
         for (struct ticket *t = ticket; t < ticket + TICKETS; t++)
@@ -279,13 +299,15 @@ static void step(struct rng *rng)
     }
 }
 
-/** Lets the node settle, then checks that each lock word matches its holders and that no request waits for a free lock. */
+/** Lets the node settle, then checks that each lock word matches its holders and that no request waits for a free
+ *  lock. */
 static void check_settled_state(void)
 {
     node.frozen = false;
     node_advance(&node, 100 * MS);
     expire_leases();
-    bool pause = node.now_ns < (started_ns > replaced_ns ? started_ns : replaced_ns + LOCKMGR_LEASE_MS_MAX * MS) + 2 * SECOND;
+    bool pause =
+        node.now_ns < (started_ns > replaced_ns ? started_ns : replaced_ns + LOCKMGR_LEASE_MS_MAX * MS) + 2 * SECOND;
     for (uint32_t word = 0; word < WORDS; word++) {
         uint32_t has = 0, waits = 0;
         bool alone = false;

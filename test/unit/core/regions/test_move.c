@@ -32,21 +32,28 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
 
 static struct region_source source_of(uint8_t *bytes, uint64_t segment_bytes, uint32_t nodes)
 {
-    return (struct region_source){.grid_bytes = segment_bytes * nodes, .segment_bytes = segment_bytes, .atomic_bytes = UINT64_MAX, .read = read_memory,
-                                  .find_used = find_used, .self = bytes};
+    return (struct region_source){.grid_bytes = segment_bytes * nodes,
+                                  .segment_bytes = segment_bytes,
+                                  .atomic_bytes = UINT64_MAX,
+                                  .read = read_memory,
+                                  .find_used = find_used,
+                                  .self = bytes};
 }
 
 /** Fills a grid with data and writes a directory of `regions` entries. Returns the directory's start address. */
 static uint64_t fill(uint8_t *bytes, uint64_t segment_bytes, uint32_t nodes, uint32_t regions)
 {
     uint64_t size = segment_bytes * nodes;
-    struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.slots = region_default_slots(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
+    struct region_directory directory = {
+        .grid_bytes = size,
+        .segment_bytes = segment_bytes,
+        .header = {.slots = region_default_slots(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
     uint64_t begin = region_directory_start(&directory);
     for (uint64_t at = 0; at < begin; at++)
         bytes[at] = (uint8_t)(at * 31 % 251 + 1);
     for (uint32_t i = 0; i < regions; i++) {
-        struct region_entry entry = {.state = REGION_IN_USE, .slot = i, .info = {.id = i + 1, .address = i * 64, .bytes = 64, .alignment = 64}};
+        struct region_entry entry = {
+            .state = REGION_IN_USE, .slot = i, .info = {.id = i + 1, .address = i * 64, .bytes = 64, .alignment = 64}};
         snprintf(entry.info.name, sizeof entry.info.name, "region-%u", (unsigned)i);
         region_entry_encode(&entry, bytes + region_entry_address(size, i));
     }
@@ -54,7 +61,8 @@ static uint64_t fill(uint8_t *bytes, uint64_t segment_bytes, uint32_t nodes, uin
     return begin;
 }
 
-static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t segment_after, uint32_t nodes_after, uint32_t regions)
+static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t segment_after, uint32_t nodes_after,
+                        uint32_t regions)
 {
     uint64_t before = segment_before * nodes_before, after = segment_after * nodes_after;
     uint8_t *bytes = calloc(1, after), *reshaped = malloc(after);
@@ -64,7 +72,8 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
     assert_true(bytes && reshaped);
     uint64_t begin = fill(bytes, segment_before, nodes_before, regions);
     memcpy(reshaped, bytes, after);
-    struct region_source old = source_of(bytes, segment_before, nodes_before), new = source_of(reshaped, segment_after, nodes_after);
+    struct region_source old = source_of(bytes, segment_before, nodes_before),
+                         new = source_of(reshaped, segment_after, nodes_after);
     assert_int_equal(region_move_plan(&move, &old, after, segment_after, 0, &err), MCOMP_OK);
     for (uint64_t at = 0; at < after; at += PAGE) /* page by page, as real callers do */
         assert_int_equal(region_move_apply(&move, &old, at, PAGE, reshaped + at, &err), MCOMP_OK);
@@ -93,11 +102,11 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
 static void regions_survive_reshaping(void **state)
 {
     (void)state;
-    check_shape(MIB, 2, 4 * MIB, 3, 200);        /* much larger */
-    check_shape(MIB, 2, MIB, 3, 1);              /* one more node */
-    check_shape(MIB, 2, MIB + PAGE, 2, 240);     /* a slightly larger grid, in which the old and new directories overlap */
+    check_shape(MIB, 2, 4 * MIB, 3, 200);    /* much larger */
+    check_shape(MIB, 2, MIB, 3, 1);          /* one more node */
+    check_shape(MIB, 2, MIB + PAGE, 2, 240); /* a slightly larger grid, in which the old and new directories overlap */
     check_shape(4 * MIB, 1, 4 * MIB + PAGE, 1, 1000);
-    check_shape(4 * MIB, 2, MIB, 8, 700);        /* the same total size on smaller nodes */
+    check_shape(4 * MIB, 2, MIB, 8, 700);         /* the same total size on smaller nodes */
     check_shape(4 * MIB, 2, 64 * 1024, 200, 100); /* too small for all slots, but enough for those in use */
     check_shape(MIB, 4, 4 * MIB, 1, 3);
 }
@@ -140,12 +149,16 @@ static uint8_t *build_grid(const struct test_region *placed, uint32_t count, uin
 {
     uint8_t *bytes = calloc(1, capacity);
     uint64_t size = 64 * STRIPE;
-    struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.slots = region_default_slots(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
+    struct region_directory directory = {
+        .grid_bytes = size,
+        .segment_bytes = segment_bytes,
+        .header = {.slots = region_default_slots(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
     assert_non_null(bytes);
     for (uint32_t i = 0; i < count; i++) {
-        struct region_entry entry = {.state = REGION_IN_USE, .slot = i,
-                                     .info = {.id = i + 1, .address = placed[i].address, .bytes = placed[i].bytes, .alignment = 64}};
+        struct region_entry entry = {
+            .state = REGION_IN_USE,
+            .slot = i,
+            .info = {.id = i + 1, .address = placed[i].address, .bytes = placed[i].bytes, .alignment = 64}};
         snprintf(entry.info.name, sizeof entry.info.name, "%s", placed[i].name);
         region_entry_encode(&entry, bytes + region_entry_address(size, i));
         for (uint64_t at = 0; at < placed[i].bytes; at++)
@@ -156,12 +169,15 @@ static uint8_t *build_grid(const struct test_region *placed, uint32_t count, uin
     return bytes;
 }
 
-/** Reshapes the grid to `nodes` nodes of `segment_bytes` each. Returns the number of regions that moved, and sets *left if one could not be moved. */
-static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64_t segment_bytes, uint64_t nodes, bool *left)
+/** Reshapes the grid to `nodes` nodes of `segment_bytes` each. Returns the number of regions that moved, and sets *left
+ *  if one could not be moved. */
+static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64_t segment_bytes, uint64_t nodes,
+                        bool *left)
 {
     uint64_t after = segment_bytes * nodes;
     uint8_t *bytes = build_grid(placed, count, 16 * STRIPE, after), *reshaped = malloc(after);
-    const struct region_source old = source_of(bytes, 16 * STRIPE, 4), new = source_of(reshaped, segment_bytes, (uint32_t)nodes);
+    const struct region_source old = source_of(bytes, 16 * STRIPE, 4),
+                               new = source_of(reshaped, segment_bytes, (uint32_t)nodes);
     struct region_move move;
     struct region_directory directory;
     struct err err;
@@ -179,7 +195,8 @@ static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_region_info *info = &region_find(&directory, placed[i].name)->info;
         moved += info->address != placed[i].address;
-        assert_true(info->bytes == placed[i].bytes && memcmp(reshaped + info->address, bytes + placed[i].address, info->bytes) == 0);
+        assert_true(info->bytes == placed[i].bytes &&
+                    memcmp(reshaped + info->address, bytes + placed[i].address, info->bytes) == 0);
         named += info->bytes;
     }
     for (uint64_t at = 0; at < region_directory_start(&directory); at++) /* the old locations are zeroed */
@@ -196,10 +213,10 @@ static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64
 static void structure_is_kept_on_one_node(void **state)
 {
     static const struct test_region regions[] = {
-        {"dict/a", 0, 7 * STRIPE, "mcompdic"},             /* spans nodes of 4 stripes, and is too large for one */
-        {"data", 7 * STRIPE, 2 * STRIPE, "mcompdic"},      /* not a structure's name */
+        {"dict/a", 0, 7 * STRIPE, "mcompdic"},        /* spans nodes of 4 stripes, and is too large for one */
+        {"data", 7 * STRIPE, 2 * STRIPE, "mcompdic"}, /* not a structure's name */
         {"jobs/b", 10 * STRIPE, 4 * STRIPE, "mcompjob"},
-        {"dict/plain", 14 * STRIPE, 2 * STRIPE, "data"},   /* a structure's name, but not its magic */
+        {"dict/plain", 14 * STRIPE, 2 * STRIPE, "data"}, /* a structure's name, but not its magic */
         {"log/c", 22 * STRIPE, 5 * STRIPE, "mcomplog"},
         {"dict/d", 27 * STRIPE, 4 * STRIPE, "mcompdic"},
         {"dict/e", 44 * STRIPE, 4 * STRIPE, "mcompdic"},
@@ -210,7 +227,8 @@ static void structure_is_kept_on_one_node(void **state)
     assert_int_equal(reshape(regions, count, 16 * STRIPE, 5, &left), 0);
     assert_false(left);
     assert_int_equal(reshape(regions, count, 32 * STRIPE, 2, &left), 0);
-    assert_int_equal(reshape(regions, count, 8 * STRIPE, 8, &left), 1); /* only log/c moves; dict/e ends exactly at a node boundary */
+    /* only log/c moves; dict/e ends exactly at a node boundary */
+    assert_int_equal(reshape(regions, count, 8 * STRIPE, 8, &left), 1);
     assert_false(left);
     assert_int_equal(reshape(regions, count, 12 * STRIPE, 7, &left), 2); /* jobs/b and log/c move */
     assert_false(left);

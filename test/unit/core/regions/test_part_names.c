@@ -15,7 +15,10 @@ static void part_names_round_trip(void **state)
     static const struct {
         const char *base_name, *name;
         uint32_t part;
-    } cases[] = {{"dict/one", "dict/one", 0}, {"dict/one", "dict-1/one", 1}, {"dict/one", "dict-255/one", 255}, {"dict/a/dict-2/b", "dict-3/a/dict-2/b", 3}};
+    } cases[] = {{"dict/one", "dict/one", 0},
+                 {"dict/one", "dict-1/one", 1},
+                 {"dict/one", "dict-255/one", 255},
+                 {"dict/a/dict-2/b", "dict-3/a/dict-2/b", 3}};
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     struct err err;
     (void)state;
@@ -31,8 +34,9 @@ static void part_names_round_trip(void **state)
 
 static void malformed_part_names_are_rejected(void **state)
 {
-    static const char *const names[] = {"dict-0/one", "dict-01/one", "dict-256/one", "dict-4294967297/one", "dict-1/", "dict-1", "dict-/one", "dict-x/one",
-                                        "dict-1x/one", "dicts/one", "jobs-1/one", "my/dict-1/one", "d"};
+    static const char *const names[] = {
+        "dict-0/one", "dict-01/one", "dict-256/one", "dict-4294967297/one", "dict-1/",       "dict-1", "dict-/one",
+        "dict-x/one", "dict-1x/one", "dicts/one",    "jobs-1/one",          "my/dict-1/one", "d"};
     (void)state;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         assert_int_equal(region_parse_part_name(names[i], NULL), 0);
@@ -73,9 +77,8 @@ static void name_length_is_limited(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(part_names_round_trip),
-                                       cmocka_unit_test(malformed_part_names_are_rejected),
-                                       cmocka_unit_test(part_needs_matching_attributes),
-                                       cmocka_unit_test(name_length_is_limited)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(part_names_round_trip), cmocka_unit_test(malformed_part_names_are_rejected),
+        cmocka_unit_test(part_needs_matching_attributes), cmocka_unit_test(name_length_is_limited)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

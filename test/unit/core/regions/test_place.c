@@ -26,13 +26,15 @@ static uint64_t random_below(uint64_t bound)
     return state % bound;
 }
 
-static bool is_free(const struct region_directory *directory, const struct region_span *used, uint64_t at, uint64_t bytes)
+static bool is_free(const struct region_directory *directory, const struct region_span *used, uint64_t at,
+                    uint64_t bytes)
 {
     return !region_find_overlap(directory, at, at + bytes, NULL) && !(used->from < at + bytes && used->to > at);
 }
 
 /** Returns the lowest address in [from, to) at which the region fits, or UINT64_MAX, by trying each one. */
-static uint64_t search(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, uint64_t from, uint64_t to)
+static uint64_t search(const struct region_directory *directory, const struct region_spec *spec,
+                       const struct region_span *used, uint64_t from, uint64_t to)
 {
     for (uint64_t at = from; at + spec->bytes <= to; at += UNIT) {
         if (at % spec->alignment == 0 && is_free(directory, used, at, spec->bytes))
@@ -41,7 +43,8 @@ static uint64_t search(const struct region_directory *directory, const struct re
     return UINT64_MAX;
 }
 
-static uint64_t search_all(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used)
+static uint64_t search_all(const struct region_directory *directory, const struct region_spec *spec,
+                           const struct region_span *used)
 {
     uint64_t end = region_directory_start(directory);
     for (uint64_t node = 0; node < NODES; node++) {
@@ -55,16 +58,18 @@ static uint64_t search_all(const struct region_directory *directory, const struc
     return spec->node == MCOMP_NO_NODE ? search(directory, spec, used, 0, end) : UINT64_MAX;
 }
 
-/* A region gets the first address that fits, within one node if possible. Creates and drops regions at random, and compares each address with that of the
- * brute-force search. */
+/* A region gets the first address that fits, within one node if possible. Creates and drops regions at random, and
+ * compares each address with that of the brute-force search. */
 static void placement_is_first_fit(void **state)
 {
     (void)state;
     struct region_entry entries[SLOTS];
-    struct region_directory directory = {.grid_bytes = SEGMENT * NODES, .segment_bytes = SEGMENT, .header.slots = SLOTS, .entries = entries};
+    struct region_directory directory = {
+        .grid_bytes = SEGMENT * NODES, .segment_bytes = SEGMENT, .header.slots = SLOTS, .entries = entries};
     size_t placed = 0, refused = 0;
     for (unsigned round = 0; round < ROUNDS; round++) {
-        struct region_spec spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
+        struct region_spec spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5),
+                                   MCOMP_NO_NODE};
         if (random_below(2))
             spec.node = (uint32_t)random_below(NODES);
         uint64_t from = random_below(SEGMENT * NODES / UNIT) * UNIT, address;
@@ -75,7 +80,8 @@ static void placement_is_first_fit(void **state)
         placed += found;
         refused += !found;
         if (found && directory.count < SLOTS) {
-            entries[directory.count++] = (struct region_entry){.state = REGION_IN_USE, .info = {.address = address, .bytes = spec.bytes}};
+            entries[directory.count++] =
+                (struct region_entry){.state = REGION_IN_USE, .info = {.address = address, .bytes = spec.bytes}};
         } else if (directory.count > 0) { /* drop a random region */
             entries[random_below(directory.count)] = entries[directory.count - 1];
             directory.count--;
@@ -98,8 +104,15 @@ static void directory_uses_at_most_a_sixteenth_of_a_node(void **state)
 static void damaged_entries_are_refused_or_harmless(void **state)
 {
     (void)state;
-    const struct region_entry intact = {.state = REGION_IN_USE, .info = {.name = "prices", .type = "<f8", .dimensions = 2, .shape = {10, 3}, .id = 7,
-                                                                         .address = 4096, .bytes = 240, .alignment = 64}};
+    const struct region_entry intact = {.state = REGION_IN_USE,
+                                        .info = {.name = "prices",
+                                                 .type = "<f8",
+                                                 .dimensions = 2,
+                                                 .shape = {10, 3},
+                                                 .id = 7,
+                                                 .address = 4096,
+                                                 .bytes = 240,
+                                                 .alignment = 64}};
     const uint64_t limit = SEGMENT * NODES;
     size_t refused = 0;
     for (unsigned round = 0; round < ROUNDS * 10; round++) {
@@ -113,8 +126,10 @@ static void damaged_entries_are_refused_or_harmless(void **state)
             refused++;
             continue;
         }
-        assert_true(entry.state == REGION_FREE || (entry.info.bytes > 0 && entry.info.address + entry.info.bytes <= limit));
-        assert_true(entry.info.dimensions <= MCOMP_REGION_DIMENSIONS_MAX && strlen(entry.info.name) < sizeof entry.info.name);
+        assert_true(entry.state == REGION_FREE ||
+                    (entry.info.bytes > 0 && entry.info.address + entry.info.bytes <= limit));
+        assert_true(entry.info.dimensions <= MCOMP_REGION_DIMENSIONS_MAX &&
+                    strlen(entry.info.name) < sizeof entry.info.name);
     }
     assert_true(refused > ROUNDS);
 }
@@ -135,8 +150,11 @@ static void the_last_slots_are_for_migrations(void **state)
 static void parts_must_cover_each_hash_once(void **state)
 {
     (void)state;
-    struct region_entry entries[] = {{.range = {100, UINT32_MAX}, .info.name = "dict-1/a"}, {.range = {0, 49}, .info.name = "dict/a"},
-                                     {.range = {50, 99}, .info.name = "dict-7/a"}, {.info.name = "dict-2/a"}, {.range = {0, 9}, .info.name = "dict-3/b"}};
+    struct region_entry entries[] = {{.range = {100, UINT32_MAX}, .info.name = "dict-1/a"},
+                                     {.range = {0, 49}, .info.name = "dict/a"},
+                                     {.range = {50, 99}, .info.name = "dict-7/a"},
+                                     {.info.name = "dict-2/a"},
+                                     {.range = {0, 9}, .info.name = "dict-3/b"}};
     const struct region_directory directory = {.entries = entries, .count = sizeof entries / sizeof *entries};
     struct region_parts parts;
     struct err err;
@@ -146,7 +164,8 @@ static void parts_must_cover_each_hash_once(void **state)
         entries[i].info.alignment = REGION_PART_ALIGNMENT;
     }
     assert_int_equal(region_list_parts(&directory, "dict/a", &parts, &err), MCOMP_OK);
-    assert_true(parts.is_ranged && parts.count == 3 && parts.entry[0] == &entries[1] && parts.entry[1] == &entries[2] && parts.entry[2] == &entries[0]);
+    assert_true(parts.is_ranged && parts.count == 3 && parts.entry[0] == &entries[1] && parts.entry[1] == &entries[2] &&
+                parts.entry[2] == &entries[0]);
     for (uint32_t last = 98; last <= 100; last += 2) {
         entries[2].range.last = last;
         assert_int_equal(region_list_parts(&directory, "dict/a", &parts, &err), MCOMP_DATA_LOSS);

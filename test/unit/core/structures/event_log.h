@@ -9,11 +9,11 @@
 #include "core/structures/event_log.h"
 
 struct event_log {
-    uint8_t *bytes;       /* Owned. */
+    uint8_t *bytes;            /* Owned. */
     uint64_t length, capacity; /* Current length of the region, and the length to which it can grow. */
     struct dict dict;
-    uint64_t number;      /* Number of the last appended entry. */
-    uint32_t block_switches;       /* How often the log has advanced to another block. */
+    uint64_t number;         /* Number of the last appended entry. */
+    uint32_t block_switches; /* How often the log has advanced to another block. */
 };
 
 /** Parses the log's header again. Returns false if it is damaged. */
@@ -60,7 +60,8 @@ static inline enum dict_status event_log_append(struct event_log *log, const str
         return status == DICT_DONE ? event_log_append(log, value, now_ms) : status;
     }
     for (uint32_t i = 0; status == DICT_DONE && i < EVENTS_STORES; i++) {
-        MC_ASSERT(change.store[i].at <= DICT_BLOCK_BYTES && change.store[i].bytes <= DICT_BLOCK_BYTES - change.store[i].at);
+        MC_ASSERT(change.store[i].at <= DICT_BLOCK_BYTES &&
+                  change.store[i].bytes <= DICT_BLOCK_BYTES - change.store[i].at);
         if (change.store[i].bytes > 0)
             memcpy(block + change.store[i].at, change.store[i].data, change.store[i].bytes);
     }

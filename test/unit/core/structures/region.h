@@ -16,13 +16,13 @@ struct region {
     uint64_t length;
     struct dict dict;
     struct dict_compaction *compaction; /* Owned. */
-    struct dict_change change;      /* Changes of the last step. */
+    struct dict_change change;          /* Changes of the last step. */
     struct dict_step_result answer;
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
     uint32_t compactions;                 /* How often space was freed. */
-    const uint64_t *unreferenced;           /* Unreferenced long values, as in struct dict_full_block. */
+    const uint64_t *unreferenced;         /* Unreferenced long values, as in struct dict_full_block. */
     uint32_t unreferenced_count;
-    bool (*is_held)(uint64_t id); /* Reports whether a long value is in use, as in struct dict_full_block. */
+    bool (*is_held)(uint64_t id);   /* Reports whether a long value is in use, as in struct dict_full_block. */
     struct dict_read_bitmap *reads; /* Per-block read tracking. Owned; NULL if reads are not tracked. */
 };
 
@@ -34,9 +34,11 @@ static inline void region_reload(struct region *region)
 
 static inline void region_open(struct region *region, uint64_t length, bool cache)
 {
-    *region = (struct region){.bytes = calloc(1, length), .length = length, .compaction = malloc(sizeof *region->compaction)};
+    *region =
+        (struct region){.bytes = calloc(1, length), .length = length, .compaction = malloc(sizeof *region->compaction)};
     MC_ASSERT(region->bytes && region->compaction);
-    MC_ASSERT(dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){.cache = cache, .parts = 1}));
+    MC_ASSERT(dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef),
+                               &(struct dict_options){.cache = cache, .parts = 1}));
     region_reload(region);
 }
 
@@ -88,14 +90,24 @@ static inline uint64_t region_hash(const struct region *region, const struct dic
     return dict_piece_hash(&region->dict, &piece);
 }
 
-static inline enum dict_status region_free_space(struct region *region, uint32_t from, const struct dict_step *step, uint64_t now_us)
+static inline enum dict_status region_free_space(struct region *region, uint32_t from, const struct dict_step *step,
+                                                 uint64_t now_us)
 {
     struct dict *dict = &region->dict;
     struct dict_compaction *compaction = region->compaction;
     uint32_t to = dict_choose_target_block(dict, from, step->hash, region_read_header, region);
-    const struct dict_full_block full = {from, region_block(region, from), to, to == DICT_NO_BLOCK ? NULL : region_block(region, to),
-                                   region->bytes + DICT_TABLE_AT, dict_step_bytes(step), NULL, 0, region->unreferenced, region->unreferenced_count,
-                                   region->reads ? &region->reads[from] : NULL, region->is_held};
+    const struct dict_full_block full = {from,
+                                         region_block(region, from),
+                                         to,
+                                         to == DICT_NO_BLOCK ? NULL : region_block(region, to),
+                                         region->bytes + DICT_TABLE_AT,
+                                         dict_step_bytes(step),
+                                         NULL,
+                                         0,
+                                         region->unreferenced,
+                                         region->unreferenced_count,
+                                         region->reads ? &region->reads[from] : NULL,
+                                         region->is_held};
     enum dict_status status = dict_free_space(dict, &full, now_us / 1000, compaction);
     if (status != DICT_DONE || compaction->referenced_count > 0)
         return status == DICT_DONE ? DICT_REFUSED : status;
@@ -106,7 +118,8 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
     if (compaction->to_bytes > 0) {
         MC_ASSERT((uint64_t)compaction->slot + compaction->words <= dict->slots);
         memcpy(region_block(region, to), compaction->to, compaction->to_bytes);
-        memcpy(region->bytes + dict_slot_offset(compaction->slot), compaction->word, compaction->words * sizeof *compaction->word);
+        memcpy(region->bytes + dict_slot_offset(compaction->slot), compaction->word,
+               compaction->words * sizeof *compaction->word);
         dict_set_used(region->bytes, to);
     }
     region_reload(region);
@@ -145,13 +158,15 @@ static inline enum dict_status region_execute(struct region *region, struct dict
     return DICT_REFUSED;
 }
 
-static inline enum dict_status region_get(const struct region *region, const void *key, uint32_t key_bytes, uint64_t now_us, struct dict_entry *entry)
+static inline enum dict_status region_get(const struct region *region, const void *key, uint32_t key_bytes,
+                                          uint64_t now_us, struct dict_entry *entry)
 {
     uint64_t hash = dict_hash(&region->dict, key, key_bytes);
     uint32_t block = region_find(region, hash);
     if (block >= region->dict.used)
         return DICT_DAMAGED;
-    enum dict_status status = dict_get(region_block(region, block), region->dict.generation, hash, key, key_bytes, now_us / 1000, entry);
+    enum dict_status status =
+        dict_get(region_block(region, block), region->dict.generation, hash, key, key_bytes, now_us / 1000, entry);
     if (status == DICT_DONE && region->reads)
         dict_reads_mark(&region->reads[block], region_block(region, block), entry->key);
     return status;

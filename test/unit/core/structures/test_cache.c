@@ -20,7 +20,10 @@ static uint64_t now_us = UINT64_C(1800000000000000);
 static void put(struct region *region, uint32_t number)
 {
     static const uint8_t value[VALUE_BYTES];
-    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&number, .key_bytes = sizeof number, .value = {DICT_DATA, sizeof value, value}};
+    struct dict_step step = {.kind = DICT_PUT,
+                             .key = (const uint8_t *)&number,
+                             .key_bytes = sizeof number,
+                             .value = {DICT_DATA, sizeof value, value}};
     assert_int_equal(region_execute(region, &step, ++now_us), DICT_DONE);
 }
 
@@ -155,8 +158,9 @@ static void test_hit_ratio(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_keeps_entries_that_are_read), cmocka_unit_test(test_evicts_entries_read_long_ago),
-                                       cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_overwritten_entries),
-                                       cmocka_unit_test(test_hit_ratio)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_keeps_entries_that_are_read), cmocka_unit_test(test_evicts_entries_read_long_ago),
+        cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_overwritten_entries),
+        cmocka_unit_test(test_hit_ratio)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

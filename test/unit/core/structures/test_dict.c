@@ -53,8 +53,8 @@ static enum dict_status put(const char *key, const char *text, uint64_t expire_m
 static bool has(const char *key, const char *text, uint64_t now_us)
 {
     struct dict_entry entry;
-    return region_get(&region, key, (uint32_t)strlen(key), now_us, &entry) == DICT_DONE && entry.value.bytes == strlen(text) &&
-           memcmp(entry.value.data, text, entry.value.bytes) == 0;
+    return region_get(&region, key, (uint32_t)strlen(key), now_us, &entry) == DICT_DONE &&
+           entry.value.bytes == strlen(text) && memcmp(entry.value.data, text, entry.value.bytes) == 0;
 }
 
 /** Executes an add that must succeed, and returns the sum. */
@@ -74,9 +74,12 @@ static void test_siphash(void **state)
     static const struct {
         size_t bytes;
         uint64_t hash;
-    } known[] = {{1, UINT64_C(0x68a914128e01e473)}, {7, UINT64_C(0x2f098ab0c751325a)}, {8, UINT64_C(0xead411e67ebe2eea)},
+    } known[] = {{1, UINT64_C(0x68a914128e01e473)},
+                 {7, UINT64_C(0x2f098ab0c751325a)},
+                 {8, UINT64_C(0xead411e67ebe2eea)},
                  /* Hashes of the bytes 0, 1, 2 …, from CPython with PYTHONHASHSEED=0. */
-                 {15, UINT64_C(0xf30eb725bb91c9ea)}, {63, UINT64_C(0x385d3e39e5f37359)}};
+                 {15, UINT64_C(0xf30eb725bb91c9ea)},
+                 {63, UINT64_C(0x385d3e39e5f37359)}};
     uint8_t bytes[64];
     (void)state;
     for (size_t i = 0; i < sizeof bytes; i++)
@@ -202,7 +205,8 @@ static void test_allow_in_a_full_cache(void **state)
     region_open(&region, SMALL_REGION, true);
     for (unsigned i = 0; i < 40000; i++) {
         struct dict_step step = step_of(DICT_ALLOW, key);
-        step.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u%.*s", i, (int)(i % 30), "                              ");
+        step.key_bytes =
+            (uint32_t)snprintf(key, sizeof key, "%u%.*s", i, (int)(i % 30), "                              ");
         step.count = step.limit = 1;
         step.period_ms = 1000000;
         assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
@@ -248,7 +252,8 @@ static void test_chain_with_a_cycle(void **state)
     uint16_t at;
     memcpy(&at, block + 64 + 2 * (hash % 1024), sizeof at);
     memcpy(block + at * 16, &at, sizeof at);
-    block[at * 16 + DICT_ENTRY_HEADER_BYTES] = 'b'; /* Changes the key, which would otherwise be found before the cycle. */
+    /* Changes the key, which would otherwise be found before the cycle. */
+    block[at * 16 + DICT_ENTRY_HEADER_BYTES] = 'b';
     assert_int_equal(region_get(&region, "ana", 3, NOW_US, &entry), DICT_DAMAGED);
     assert_int_equal(put("ana", "2", 0, NOW_US), DICT_DAMAGED);
 }
@@ -268,9 +273,11 @@ static void test_headers(void **state)
     memcpy(header, region.bytes, sizeof header);
     header[36]++; /* The number of slots. */
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
-    assert_false(dict_init_header(header, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){.cache = false, .parts = 1}));
+    assert_false(
+        dict_init_header(header, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){.cache = false, .parts = 1}));
     /* Blocks are aligned to the segment's stripes, wherever the region starts. */
-    assert_true(dict_init_header(header, SMALL_REGION, 12288, 1, &(struct dict_options){.cache = false, .parts = DICT_PARTS_MAX}));
+    assert_true(dict_init_header(header, SMALL_REGION, 12288, 1,
+                                 &(struct dict_options){.cache = false, .parts = DICT_PARTS_MAX}));
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);
     assert_int_equal((12288 + dict_block_offset(&dict, 0)) % DICT_BLOCK_BYTES, 0);
@@ -279,9 +286,16 @@ static void test_headers(void **state)
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_small, close_small)
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_siphash), TEST(test_conditions), TEST(test_empty_value),
-                                       TEST(test_version_after_removal), TEST(test_expiry), TEST(test_add),
-                                       TEST(test_allow), TEST(test_allow_in_a_full_cache), TEST(test_grown_region), TEST(test_chain_with_a_cycle),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_siphash),
+                                       TEST(test_conditions),
+                                       TEST(test_empty_value),
+                                       TEST(test_version_after_removal),
+                                       TEST(test_expiry),
+                                       TEST(test_add),
+                                       TEST(test_allow),
+                                       TEST(test_allow_in_a_full_cache),
+                                       TEST(test_grown_region),
+                                       TEST(test_chain_with_a_cycle),
                                        TEST(test_headers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,7 +38,8 @@ static void advance_time(uint64_t us)
 
 static void reboot(uint64_t down_us)
 {
-    machine = (struct system_time){.boot_id = machine.boot_id + 1, .uptime_us = 90 * SECOND_US, .wall_us = machine.wall_us + down_us};
+    machine = (struct system_time){
+        .boot_id = machine.boot_id + 1, .uptime_us = 90 * SECOND_US, .wall_us = machine.wall_us + down_us};
 }
 
 static uint64_t elapsed_us(void)
@@ -78,7 +79,8 @@ static void the_clock_runs_on_after_a_reboot_into_the_past(void **state)
     reboot(0);
     machine.wall_us -= 24 * HOUR_US;
     assert_int_equal(elapsed_us(), 0);
-    assert_true(dict_clock_is_stale(&region_clock, &machine, START_US) && dict_clock_is_out_of_sync(&region_clock, &machine));
+    assert_true(dict_clock_is_stale(&region_clock, &machine, START_US) &&
+                dict_clock_is_out_of_sync(&region_clock, &machine));
     save();
     advance_time(SECOND_US / 2);
     assert_int_equal(elapsed_us(), SECOND_US / 2);
@@ -114,11 +116,12 @@ static void an_impossible_state_gives_the_wall_clock_time(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup(steps_within_a_boot_have_no_effect, start),
-                                       cmocka_unit_test_setup(a_reboot_counts_its_downtime_but_not_an_earlier_step, start),
-                                       cmocka_unit_test_setup(the_clock_runs_on_after_a_reboot_into_the_past, start),
-                                       cmocka_unit_test_setup(a_queue_of_an_earlier_version_runs_on_from_its_own_time, start),
-                                       cmocka_unit_test_setup(small_differences_leave_the_wall_offset_alone, start),
-                                       cmocka_unit_test_setup(an_impossible_state_gives_the_wall_clock_time, start)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(steps_within_a_boot_have_no_effect, start),
+        cmocka_unit_test_setup(a_reboot_counts_its_downtime_but_not_an_earlier_step, start),
+        cmocka_unit_test_setup(the_clock_runs_on_after_a_reboot_into_the_past, start),
+        cmocka_unit_test_setup(a_queue_of_an_earlier_version_runs_on_from_its_own_time, start),
+        cmocka_unit_test_setup(small_differences_leave_the_wall_offset_alone, start),
+        cmocka_unit_test_setup(an_impossible_state_gives_the_wall_clock_time, start)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

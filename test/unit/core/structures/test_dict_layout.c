@@ -52,7 +52,8 @@ static void doubling_keeps_keys_and_pieces_within_their_slots(void **state UNUSE
             uint64_t hash = dict_hash(&new, &key, sizeof key), position = dict_scan_position(&old, hash);
             const struct dict_piece piece = {.id = hash, .number = key % 300};
             assert_int_equal(dict_slot(&new, hash) / factor, dict_slot(&old, hash));
-            assert_int_equal(dict_slot(&new, dict_piece_hash(&new, &piece)) / factor, dict_slot(&old, dict_piece_hash(&old, &piece)));
+            assert_int_equal(dict_slot(&new, dict_piece_hash(&new, &piece)) / factor,
+                             dict_slot(&old, dict_piece_hash(&old, &piece)));
             assert_int_equal(dict_scan_position(&new, hash), position);
             assert_int_equal(dict_slot_of_position(&new, position), dict_slot(&new, hash));
         }

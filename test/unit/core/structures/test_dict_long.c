@@ -36,12 +36,17 @@ static uint64_t id_of(uint64_t number)
     return number * UINT64_C(0x9f3456789abcdef1);
 }
 
-static enum dict_status execute_piece_step(enum dict_step_kind kind, uint64_t id, uint32_t number, uint32_t bytes, uint64_t now_us)
+static enum dict_status execute_piece_step(enum dict_step_kind kind, uint64_t id, uint32_t number, uint32_t bytes,
+                                           uint64_t now_us)
 {
     uint8_t data[DICT_PIECE_BYTES];
     const struct dict_piece piece = {.id = id, .number = number};
     memset(data, (int)(id + number), bytes);
-    struct dict_step step = {.kind = kind, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_DATA, bytes, data}, .is_piece = true};
+    struct dict_step step = {.kind = kind,
+                             .key = (const uint8_t *)&piece,
+                             .key_bytes = sizeof piece,
+                             .value = {DICT_DATA, bytes, data},
+                             .is_piece = true};
     return region_execute(&region, &step, now_us);
 }
 
@@ -73,12 +78,14 @@ static uint32_t count_entries(void)
 
 static void test_pieces_are_spread_evenly(void **state)
 {
-    uint32_t count[REGION_BYTES / DICT_BLOCK_BYTES] = {0}, pieces = dict_piece_count(DICT_LONG_BYTES_MAX), used = region.dict.used;
+    uint32_t count[REGION_BYTES / DICT_BLOCK_BYTES] = {0}, pieces = dict_piece_count(DICT_LONG_BYTES_MAX),
+                                  used = region.dict.used;
     (void)state;
     for (uint64_t id = 1; id < 100; id++) {
         memset(count, 0, sizeof count);
         for (uint32_t i = 0; i < pieces; i++)
-            count[region_find(&region, dict_piece_hash(&region.dict, &(struct dict_piece){.id = id_of(id), .number = i}))]++;
+            count[region_find(&region,
+                              dict_piece_hash(&region.dict, &(struct dict_piece){.id = id_of(id), .number = i}))]++;
         for (uint32_t block = 0; block < used; block++)
             assert_in_range(count[block], pieces / used - 3, pieces / used + 4);
     }
@@ -89,7 +96,10 @@ static void test_keys_and_piece_keys_are_distinct(void **state)
 {
     const struct dict_piece piece = {.id = 7};
     struct dict_entry entry;
-    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_TEXT, 2, (const uint8_t *)"hi"}};
+    struct dict_step step = {.kind = DICT_PUT,
+                             .key = (const uint8_t *)&piece,
+                             .key_bytes = sizeof piece,
+                             .value = {DICT_TEXT, 2, (const uint8_t *)"hi"}};
     (void)state;
     assert_int_equal(execute_piece_step(DICT_PUT, 7, 0, 100, NOW_US), DICT_DONE);
     assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_REFUSED);
@@ -123,7 +133,9 @@ static void test_unreferenced_pieces_are_discarded(void **state)
         bytes[which] = 1 + rng_below(&rng, 100000);
         pieces = dict_piece_count(bytes[which]);
         for (uint32_t i = 0; i < pieces; i++)
-            assert_int_equal(execute_piece_step(DICT_PUT, id[which], i, dict_piece_bytes(bytes[which], i), NOW_US + step), DICT_DONE);
+            assert_int_equal(
+                execute_piece_step(DICT_PUT, id[which], i, dict_piece_bytes(bytes[which], i), NOW_US + step),
+                DICT_DONE);
         stored += bytes[which];
         which = rng_below(&rng, VALUES);
         for (uint32_t i = 0; bytes[which] && i < dict_piece_count(bytes[which]); i++)
@@ -175,8 +187,11 @@ static void test_owning_entry(void **state)
 {
     const struct dict_long_ref named = {.id = 5, .bytes = 5000};
     uint8_t key[] = "ana";
-    struct dict_step step = {.kind = DICT_PUT, .key = key, .key_bytes = 3, .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named,
-                                                                                      (const uint8_t *)&named}, .expire_ms = 1000};
+    struct dict_step step = {.kind = DICT_PUT,
+                             .key = key,
+                             .key_bytes = 3,
+                             .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named, (const uint8_t *)&named},
+                             .expire_ms = 1000};
     struct dict_change change;
     uint64_t end_ms;
     (void)state;
@@ -200,7 +215,9 @@ static void test_owning_entry(void **state)
 static void test_clearing_keeps_pieces_but_not_their_owners(void **state)
 {
     const struct dict_long_ref named = {.id = id_of(1), .bytes = 100};
-    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)"ana", .key_bytes = 3,
+    struct dict_step step = {.kind = DICT_PUT,
+                             .key = (const uint8_t *)"ana",
+                             .key_bytes = 3,
                              .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named, (const uint8_t *)&named}};
     uint64_t end_ms;
     (void)state;
@@ -217,7 +234,8 @@ static void test_clearing_keeps_pieces_but_not_their_owners(void **state)
     assert_int_equal(region.compactions, region.dict.used);
     assert_true(has_piece(named.id, 0, named.bytes));
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
-    assert_int_equal(dict_find_owner(&before, block, &piece, &end_ms), DICT_DONE); /* An outdated header must not make the pieces look unreferenced. */
+    /* An outdated header must not make the pieces look unreferenced. */
+    assert_int_equal(dict_find_owner(&before, block, &piece, &end_ms), DICT_DONE);
 }
 
 int main(void)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Compares seeded random steps with an array as the model. A dictionary must match it exactly; a cache may lose entries once it has been full. A key never
- *  gets the same version twice, even if the dictionary is cleared while its clock stands still. */
+/** Compares seeded random steps with an array as the model. A dictionary must match it exactly; a cache may lose
+ *  entries once it has been full. A key never gets the same version twice, even if the dictionary is cleared while its
+ *  clock stands still. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -17,7 +18,7 @@ struct value {
     bool there;
     enum dict_type type;
     uint32_t bytes;
-    uint8_t fill;     /* Fill byte of a DATA value. Numbers are in `number`. */
+    uint8_t fill; /* Fill byte of a DATA value. Numbers are in `number`. */
     int64_t number;
     uint64_t end_ms;
     uint64_t version; /* Latest version, kept even after removal. */
@@ -76,7 +77,8 @@ static void check_key(struct model *model, uint64_t seed, uint32_t number)
     if (status == DICT_REFUSED && model->cache && model->region.compactions > 0)
         value->there = false;
     CHECK((status == DICT_DONE) == is_live(model, value));
-    CHECK(status != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.expiry_ms == value->end_ms));
+    CHECK(status != DICT_DONE ||
+          (is_same(value, &entry.value) && entry.version == value->version && entry.expiry_ms == value->end_ms));
 }
 
 static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t long_values)
@@ -90,14 +92,18 @@ static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t
     bool there = is_live(model, value);
     struct dict_step step = {.kind = DICT_PUT + rng_below(rng, 3), .key = key, .key_bytes = make_key(number, key)};
     step.expire_ms = rng_chance(rng, 200) ? 1 + rng_below(rng, 5000) : 0;
-    struct value next = {.there = true, .type = DICT_DATA, .bytes = rng_below(rng, rng_chance(rng, long_values) ? DICT_VALUE_BYTES_MAX + 1 : 200),
-                         .fill = (uint8_t)rng_next(rng), .end_ms = step.expire_ms ? model->now_us / 1000 + step.expire_ms : 0};
+    struct value next = {.there = true,
+                         .type = DICT_DATA,
+                         .bytes = rng_below(rng, rng_chance(rng, long_values) ? DICT_VALUE_BYTES_MAX + 1 : 200),
+                         .fill = (uint8_t)rng_next(rng),
+                         .end_ms = step.expire_ms ? model->now_us / 1000 + step.expire_ms : 0};
     if (step.kind == DICT_PUT) {
         memset(data, next.fill, next.bytes);
         step.value = (struct dict_value){DICT_DATA, next.bytes, data};
     } else if (step.kind == DICT_ADD) {
         step.value = (struct dict_value){DICT_INTEGER, sizeof delta, (const uint8_t *)&delta};
-        next = (struct value){.there = true, .type = DICT_INTEGER, .bytes = sizeof delta, .number = delta, .end_ms = next.end_ms};
+        next = (struct value){
+            .there = true, .type = DICT_INTEGER, .bytes = sizeof delta, .number = delta, .end_ms = next.end_ms};
     } else {
         next = (struct value){0};
     }
@@ -105,11 +111,14 @@ static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t
     enum dict_status status = region_execute(&model->region, &step, model->now_us);
     if (status == DICT_REFUSED) {
         enum dict_refusal refusal = model->region.change.refusal;
-        CHECK(refusal == DICT_FULL ? !model->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
+        CHECK(refusal == DICT_FULL
+                  ? !model->cache
+                  : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
         model->refused += refusal == DICT_FULL;
         return;
     }
-    there &= !(model->cache && model->region.compactions > compactions && !model->region.answer.found); /* The cache may have just evicted the key. */
+    /* The cache may have just evicted the key. */
+    there &= !(model->cache && model->region.compactions > compactions && !model->region.answer.found);
     CHECK(status == DICT_DONE && model->region.answer.found == there);
     if (step.kind == DICT_ADD && there) {
         next.number += value->number;
@@ -150,7 +159,8 @@ static uint64_t check_all_keys(struct model *model, uint64_t seed)
         there += is_live(model, &model->value[i]);
     }
     for (; counter.block < model->region.dict.used; counter.block++)
-        CHECK(dict_for_each(&model->region.dict, region_block(&model->region, counter.block), model->now_us / 1000, count, &counter) == DICT_DONE);
+        CHECK(dict_for_each(&model->region.dict, region_block(&model->region, counter.block), model->now_us / 1000,
+                            count, &counter) == DICT_DONE);
     CHECK(counter.entries == there);
     return counter.bytes;
 }

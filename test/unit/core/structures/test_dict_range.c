@@ -66,7 +66,8 @@ static uint32_t check_entries(const struct region *region, uint32_t live)
     uint32_t visited = 0, stored = 0;
     for (uint32_t block = 0; block < region->dict.used; block++) {
         struct dict_counts counts;
-        assert_int_equal(dict_for_each(&region->dict, region_block(region, block), 0, count_visit, &visited), DICT_DONE);
+        assert_int_equal(dict_for_each(&region->dict, region_block(region, block), 0, count_visit, &visited),
+                         DICT_DONE);
         assert_true(dict_count_expired(&region->dict, region_block(region, block), 0, &expired));
         assert_true(dict_parse_counts(&region->dict, region_block(region, block), &counts));
         stored += counts.entries;
@@ -83,7 +84,10 @@ static void foreign_keys_count_as_expired_until_they_are_discarded(void **state)
     uint32_t own = 0;
     region_open(&region, REGION_BYTES, false);
     for (uint64_t key = 0; key < KEYS; key++) {
-        struct dict_step step = {.kind = DICT_PUT, .key = (uint8_t *)&key, .key_bytes = sizeof key, .value = {DICT_INTEGER, sizeof key, (uint8_t *)&key}};
+        struct dict_step step = {.kind = DICT_PUT,
+                                 .key = (uint8_t *)&key,
+                                 .key_bytes = sizeof key,
+                                 .value = {DICT_INTEGER, sizeof key, (uint8_t *)&key}};
         assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
         own += hash_range_contains(range, crc32_compute(&key, sizeof key));
     }

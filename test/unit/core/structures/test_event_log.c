@@ -37,7 +37,8 @@ static uint64_t read_all(struct event_log *log, uint64_t after, uint32_t entries
     while (after < log->number) {
         struct events_range run;
         struct event event;
-        const uint8_t *block = event_log_block(log, events_find_block(&log->dict, after + 1, event_log_read_header, log));
+        const uint8_t *block =
+            event_log_block(log, events_find_block(&log->dict, after + 1, event_log_read_header, log));
         assert_true(events_select(block, after + 1, entries, 65536, &run));
         assert_true(run.entries >= 1 && run.entries <= entries && (run.number == after + 1 || !first));
         const uint8_t *at = block + run.at;
@@ -48,7 +49,8 @@ static uint64_t read_all(struct event_log *log, uint64_t after, uint32_t entries
             assert_int_equal(event.time_ms, BEGIN_MS + number);
             assert_int_equal(event.value.type, number % 2 ? DICT_TEXT : DICT_DATA);
             assert_int_equal(event.value.bytes, bytes_of(number, max_bytes));
-            assert_true(event.value.bytes == 0 || (event.value.data[0] == number % 251 && event.value.data[event.value.bytes - 1] == number % 251));
+            assert_true(event.value.bytes == 0 || (event.value.data[0] == number % 251 &&
+                                                   event.value.data[event.value.bytes - 1] == number % 251));
         }
         assert_ptr_equal(at, block + run.end);
         first = first ? first : run.number;
@@ -114,7 +116,8 @@ static void test_client_with_outdated_length(void **state)
     struct dict dict;
     struct err err;
     event_log_open(&log, 2 * MIB, 2 * MIB);
-    assert_int_equal(dict_parse_header(log.bytes, MIB, &dict, &err), MCOMP_OK); /* No block past the old length is in use yet. */
+    /* No block past the old length is in use yet. */
+    assert_int_equal(dict_parse_header(log.bytes, MIB, &dict, &err), MCOMP_OK);
     for (uint64_t number = 1; log.block_switches < 20; number++)
         append(&log, number, 4000);
     assert_int_equal(dict_parse_header(log.bytes, MIB, &dict, &err), MCOMP_NOT_FOUND);
@@ -162,7 +165,8 @@ static void test_damage(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_a_ring_keeps_the_newest), cmocka_unit_test(test_grown_region),
-                                       cmocka_unit_test(test_client_with_outdated_length), cmocka_unit_test(test_damage)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_ring_keeps_the_newest), cmocka_unit_test(test_grown_region),
+        cmocka_unit_test(test_client_with_outdated_length), cmocka_unit_test(test_damage)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The records with the keys and error texts of jobs: where they are stored, when they are discarded, and what older servers leave behind. */
+/** The records with the keys and error texts of jobs: where they are stored, when they are discarded, and what older
+ *  servers leave behind. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +24,8 @@ static uint8_t text[JOB_ERROR_BYTES_MAX + 256];
 
 static int open_queue(void **state UNUSED)
 {
-    region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .compaction = malloc(sizeof *region.compaction)};
+    region = (struct region){
+        .bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .compaction = malloc(sizeof *region.compaction)};
     assert_true(region.bytes && region.compaction && dict_init_queue_header(region.bytes, REGION_BYTES, 0, 7, 1));
     region_reload(&region);
     for (size_t i = 0; i < sizeof text; i++)
@@ -49,8 +51,10 @@ static uint8_t *block_of(uint64_t number)
     return region_block(&region, region_find(&region, hash_of(number)));
 }
 
-/** Applies writes to a block. `written` marks the bytes of earlier writes of the same step, which must not be written again. */
-static void apply(uint8_t *block, const struct dict_block_write *writes, uint32_t count, uint8_t written[DICT_BLOCK_BYTES])
+/** Applies writes to a block. `written` marks the bytes of earlier writes of the same step, which must not be written
+ *  again. */
+static void apply(uint8_t *block, const struct dict_block_write *writes, uint32_t count,
+                  uint8_t written[DICT_BLOCK_BYTES])
 {
     for (const struct dict_block_write *write = writes; write < writes + count; write++) {
         assert_true(write->at + write->bytes <= DICT_BLOCK_BYTES);
@@ -86,7 +90,10 @@ static struct job get_job(uint64_t number)
 
 static void put_job(uint64_t number, uint32_t key_bytes)
 {
-    execute((struct job_step){.kind = JOB_PUT, .number = number, .value = {DICT_DATA, 0, NULL}, .details = {.key = text + number % 7, .key_bytes = key_bytes}});
+    execute((struct job_step){.kind = JOB_PUT,
+                              .number = number,
+                              .value = {DICT_DATA, 0, NULL},
+                              .details = {.key = text + number % 7, .key_bytes = key_bytes}});
 }
 
 /** Returns the stored metadata of a job: its due time, then its attempts. */
@@ -101,7 +108,9 @@ static void fail_job(uint64_t number, uint32_t error_bytes)
     if (get_job(number).phase == JOB_FAILED)
         execute((struct job_step){.kind = JOB_RETRY, .number = number, .token = get_job(number).token});
     metadata_of(number)[sizeof(uint64_t)] = 1; /* as if it had been taken */
-    execute((struct job_step){.kind = JOB_RETRY, .number = number, .token = get_job(number).token,
+    execute((struct job_step){.kind = JOB_RETRY,
+                              .number = number,
+                              .token = get_job(number).token,
                               .details = {.error = text + number % 11, .error_bytes = error_bytes}});
 }
 
@@ -120,7 +129,9 @@ static void assign_key(const char *key, uint64_t number, uint64_t period_ms, uin
 {
     static uint8_t written[DICT_BLOCK_BYTES];
     uint8_t *block = region_block(&region, 0);
-    assert_int_equal(job_key_eval_assign(&region.dict, block, key, (uint32_t)strlen(key), number, period_ms, now_us, &region.change), DICT_DONE);
+    assert_int_equal(
+        job_key_eval_assign(&region.dict, block, key, (uint32_t)strlen(key), number, period_ms, now_us, &region.change),
+        DICT_DONE);
     memset(written, 0, sizeof written);
     apply(block, region.change.store, region.change.store_count, written);
 }
@@ -128,14 +139,18 @@ static void assign_key(const char *key, uint64_t number, uint64_t period_ms, uin
 static struct job_key_record get_key(const char *key)
 {
     struct job_key_record record;
-    assert_int_not_equal(job_key_get(&region.dict, region_block(&region, 0), key, (uint32_t)strlen(key), &record), DICT_DAMAGED);
+    assert_int_not_equal(job_key_get(&region.dict, region_block(&region, 0), key, (uint32_t)strlen(key), &record),
+                         DICT_DAMAGED);
     return record;
 }
 
 static void test_details_stay_with_their_job(void **state UNUSED)
 {
     enum { JOBS = 2000 };
-    static struct { bool exists; uint32_t key_bytes, error_bytes; } model[8 * JOBS];
+    static struct {
+        bool exists;
+        uint32_t key_bytes, error_bytes;
+    } model[8 * JOBS];
     struct rng rng = {1};
     uint32_t last = 0;
     for (uint32_t round = 0; round < 8 * JOBS - 1; round++) {
@@ -144,7 +159,8 @@ static void test_details_stay_with_their_job(void **state UNUSED)
             model[++last].exists = true;
             put_job(last, model[last].key_bytes = rng_below(&rng, 2) * (1 + rng_below(&rng, JOB_UNIQUE_KEY_BYTES_MAX)));
         } else if (what == 0) {
-            execute((struct job_step){.kind = round % 2 ? JOB_DONE : JOB_CANCEL, .number = number, .token = get_job(number).token});
+            execute((struct job_step){
+                .kind = round % 2 ? JOB_DONE : JOB_CANCEL, .number = number, .token = get_job(number).token});
             model[number].exists = false;
         } else {
             fail_job(number, model[number].error_bytes = what == 1 ? 0 : rng_below(&rng, JOB_ERROR_BYTES_MAX + 1));
@@ -190,7 +206,8 @@ static void test_failure_that_an_older_server_stored_has_no_text(void **state UN
     put_job(1, 5);
     fail_job(1, 20);
     assert_details(1, 5, 20);
-    memset(metadata_of(1), 0, sizeof(uint64_t)); /* That server keeps the flags when the job fails again, but not the time. */
+    /* That server keeps the flags when the job fails again, but not the time. */
+    memset(metadata_of(1), 0, sizeof(uint64_t));
     assert_details(1, 5, 0);
 }
 
@@ -232,7 +249,8 @@ static void test_only_unneeded_records_are_discarded(void **state UNUSED)
     assert_true(count == 2 && numbers[0] + numbers[1] == 4 && numbers[0] != 2);
     assign_key("put again", 4, 0, NOW_US); /* after the search for garbage */
     compact_at(NOW_US + HOUR_MS * 1000, gone, 3);
-    assert_true(get_key("done").header.job == 0 && get_key("hourly").header.job == 2 && get_key("put again").header.job == 4);
+    assert_true(get_key("done").header.job == 0 && get_key("hourly").header.job == 2 &&
+                get_key("put again").header.job == 4);
     compact_at(NOW_US + 2 * HOUR_MS * 1000, gone, 3);
     assert_true(get_key("hourly").header.job == 0 && get_key("put again").header.job == 4);
 }
@@ -252,20 +270,24 @@ static void test_damage(void **state UNUSED)
     assign_key("key", 1, 0, NOW_US);
     for (uint32_t round = 0; round < 5000; round++) {
         const struct jobs_step_input view = {.dict = &region.dict, .block = block, .now_us = NOW_US, .is_full = true};
-        struct job_step step = {.kind = round % 2 ? JOB_RETRY : JOB_CANCEL, .number = 1 + round % 10, .details = {.error = text, .error_bytes = 100}};
+        struct job_step step = {.kind = round % 2 ? JOB_RETRY : JOB_CANCEL,
+                                .number = 1 + round % 10,
+                                .details = {.error = text, .error_bytes = 100}};
         struct job_details details;
         struct job job;
         uint64_t due_us;
         memcpy(block, region_block(&region, 0), DICT_BLOCK_BYTES);
         for (uint32_t i = 0; i < 8; i++)
             block[rng_below(&rng, 4096)] = (uint8_t)rng_below(&rng, 256);
-        if (jobs_get(&region.dict, block, step.number, &job) == DICT_DONE && jobs_get_details(&region.dict, block, &job, &details)) {
+        if (jobs_get(&region.dict, block, step.number, &job) == DICT_DONE &&
+            jobs_get_details(&region.dict, block, &job, &details)) {
             assert_true(details.key_bytes <= JOB_UNIQUE_KEY_BYTES_MAX && details.error_bytes <= JOB_ERROR_BYTES_MAX);
             step.token = job.token;
         }
         damaged += jobs_eval_step(&view, &step, &change) == DICT_DAMAGED;
         damaged += job_key_get(&region.dict, block, "key", 3, &(struct job_key_record){0}) == DICT_DAMAGED;
-        damaged += !job_records_list(&region.dict, block, 0, numbers, &count) + !jobs_earliest_due_time(&region.dict, block, 0, &due_us);
+        damaged += !job_records_list(&region.dict, block, 0, numbers, &count) +
+                   !jobs_earliest_due_time(&region.dict, block, 0, &due_us);
     }
     assert_true(damaged > 1000);
     free(block);
@@ -274,8 +296,11 @@ static void test_damage(void **state UNUSED)
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_queue, close_queue)
-    const struct CMUnitTest tests[] = {TEST(test_details_stay_with_their_job), TEST(test_details_are_found_after_the_slots_have_doubled),
-                                       TEST(test_failure_that_an_older_server_stored_has_no_text), TEST(test_periods),
-                                       TEST(test_only_unneeded_records_are_discarded), TEST(test_damage)};
+    const struct CMUnitTest tests[] = {TEST(test_details_stay_with_their_job),
+                                       TEST(test_details_are_found_after_the_slots_have_doubled),
+                                       TEST(test_failure_that_an_older_server_stored_has_no_text),
+                                       TEST(test_periods),
+                                       TEST(test_only_unneeded_records_are_discarded),
+                                       TEST(test_damage)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

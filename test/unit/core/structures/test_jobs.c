@@ -40,8 +40,11 @@ static struct queue queue;
 static void open_queue(void)
 {
     queue = (struct queue){.now_us = BEGIN_US, .started_us = BEGIN_US};
-    queue.region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .compaction = malloc(sizeof *queue.region.compaction)};
-    assert_true(queue.region.bytes && queue.region.compaction && dict_init_queue_header(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
+    queue.region = (struct region){.bytes = calloc(1, REGION_BYTES),
+                                   .length = REGION_BYTES,
+                                   .compaction = malloc(sizeof *queue.region.compaction)};
+    assert_true(queue.region.bytes && queue.region.compaction &&
+                dict_init_queue_header(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
     region_reload(&queue.region);
 }
 
@@ -55,14 +58,16 @@ static void free_space(uint32_t block, uint64_t number, uint32_t bytes)
     uint8_t key[JOBS_KEY_BYTES];
     struct dict *dict = &queue.region.dict;
     jobs_encode_key(number, key);
-    const struct dict_step step = {.hash = dict_hash(dict, key, sizeof key), .key_bytes = sizeof key, .value.bytes = bytes + 16};
+    const struct dict_step step = {
+        .hash = dict_hash(dict, key, sizeof key), .key_bytes = sizeof key, .value.bytes = bytes + 16};
     uint32_t to = dict_choose_target_block(dict, block, step.hash, region_read_header, &queue.region);
     uint64_t here_us = le64_get(due_word(block));
     assert_int_equal(region_free_space(&queue.region, block, &step, queue.now_us), DICT_DONE);
     job_index_invalidate(&queue.index[block]);
     if (queue.region.compaction->to_bytes > 0)
         job_index_invalidate(&queue.index[to]);
-    if (queue.region.compaction->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
+    if (queue.region.compaction->to_bytes > 0 && here_us &&
+        (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
         le64_put(due_word(to), here_us);
 }
 
@@ -77,8 +82,12 @@ static uint32_t earliest_block(void)
 
 static struct jobs_step_input load_view(uint32_t block)
 {
-    struct jobs_step_input view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
-                             .now_us = queue.now_us, .started_us = queue.started_us, .index = queue.has_indexes ? &queue.index[block] : NULL};
+    struct jobs_step_input view = {.dict = &queue.region.dict,
+                                   .block = region_block(&queue.region, block),
+                                   .due_us = le64_get(due_word(block)),
+                                   .now_us = queue.now_us,
+                                   .started_us = queue.started_us,
+                                   .index = queue.has_indexes ? &queue.index[block] : NULL};
     memcpy(&view.head, queue.region.bytes + JOBS_HEADER_AT, sizeof view.head);
     return view;
 }
@@ -102,7 +111,9 @@ static enum dict_status step(const struct job_step *step)
         uint64_t number = step->kind == JOB_PUT ? queue.last + 1 : step->number;
         uint8_t key[JOBS_KEY_BYTES];
         jobs_encode_key(number, key);
-        uint32_t block = step->kind == JOB_TAKE ? earliest_block() : region_find(&queue.region, dict_hash(&queue.region.dict, key, sizeof key));
+        uint32_t block = step->kind == JOB_TAKE
+                             ? earliest_block()
+                             : region_find(&queue.region, dict_hash(&queue.region.dict, key, sizeof key));
         struct jobs_step_input view = load_view(block);
         if (step->kind == JOB_TAKE && (view.due_us == 0 || view.due_us > queue.now_us))
             return DICT_REFUSED;
@@ -146,10 +157,12 @@ static void random_put(struct rng *rng)
 {
     static const uint8_t zeros[DICT_VALUE_BYTES_MAX];
     uint32_t bytes = rng_below(rng, rng_below(rng, 50) ? 200 : DICT_VALUE_BYTES_MAX + 1);
-    const struct job_step put = {.kind = JOB_PUT, .after_ms = rng_below(rng, 3) ? 0 : rng_below(rng, 1000), .value = {DICT_DATA, bytes, zeros}};
+    const struct job_step put = {
+        .kind = JOB_PUT, .after_ms = rng_below(rng, 3) ? 0 : rng_below(rng, 1000), .value = {DICT_DATA, bytes, zeros}};
     assert_int_equal(step(&put), DICT_DONE);
     assert_int_equal(queue.change.job.number, ++queue.last);
-    queue.job[queue.last] = (struct model_job){.due_us = queue.now_us + put.after_ms * 1000, .phase = JOB_WAITING, .value = bytes};
+    queue.job[queue.last] =
+        (struct model_job){.due_us = queue.now_us + put.after_ms * 1000, .phase = JOB_WAITING, .value = bytes};
 }
 
 static void random_take(struct rng *rng)
@@ -161,7 +174,8 @@ static void random_take(struct rng *rng)
         return;
     const struct job *found = &queue.change.job;
     struct model_job *job = &queue.job[found->number];
-    assert_true(found->number == next || job->due_us == queue.job[next].due_us); /* Ties between different blocks may go either way. */
+    /* Ties between different blocks may go either way. */
+    assert_true(found->number == next || job->due_us == queue.job[next].due_us);
     assert_int_equal(found->attempts, ++job->attempts);
     assert_int_equal(found->value.bytes, job->value);
     assert_true(found->token != job->token);
@@ -174,8 +188,11 @@ static void random_change(struct rng *rng)
 {
     uint64_t number;
     struct model_job *job = any_job(rng, &number);
-    struct job_step change = {.kind = (enum job_step_kind)(JOB_KEEP + rng_below(rng, 3)), .number = number, .token = job->token,
-                              .after_ms = 1000 + rng_below(rng, 1000), .refund_attempt = rng_below(rng, 2)};
+    struct job_step change = {.kind = (enum job_step_kind)(JOB_KEEP + rng_below(rng, 3)),
+                              .number = number,
+                              .token = job->token,
+                              .after_ms = 1000 + rng_below(rng, 1000),
+                              .refund_attempt = rng_below(rng, 2)};
     bool is_right = job->token != 0 && job->phase == JOB_TAKEN;
     if (rng_below(rng, 8) == 0) {
         change.token--; /* An outdated token. */
@@ -224,7 +241,8 @@ static void test_matches_the_model(void **state)
 
 static void test_a_clock_that_goes_back(void **state)
 {
-    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}}, take = {.kind = JOB_TAKE, .after_ms = 1000};
+    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}},
+                          take = {.kind = JOB_TAKE, .after_ms = 1000};
     (void)state;
     open_queue();
     for (uint64_t i = 1; i <= 3; i++) {
@@ -242,7 +260,8 @@ static void test_a_clock_that_goes_back(void **state)
 
 static void test_leases_hold_after_a_start(void **state)
 {
-    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}}, take = {.kind = JOB_TAKE, .after_ms = 1000};
+    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}},
+                          take = {.kind = JOB_TAKE, .after_ms = 1000};
     (void)state;
     open_queue();
     assert_int_equal(step(&put), DICT_DONE);
@@ -277,7 +296,8 @@ static void test_damage(void **state)
             block[rng_below(&rng, rng_below(&rng, 2) ? 8192 : DICT_BLOCK_BYTES)] = (uint8_t)rng_below(&rng, 256);
         view.block = block;
         view.now_us += rng_below(&rng, 2) * UINT64_C(10000000);
-        const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)), .number = 1 + rng_below(&rng, 300),
+        const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)),
+                                     .number = 1 + rng_below(&rng, 300),
                                      .value = {DICT_DATA, 0, NULL}};
         enum dict_status status = jobs_eval_step(&view, &any, &queue.change);
         status = status == DICT_STALE_DUE_TIME ? jobs_correct_due_time(&view, &queue.change) : status;
@@ -290,7 +310,8 @@ static void test_damage(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_matches_the_model), cmocka_unit_test(test_a_clock_that_goes_back),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_matches_the_model),
+                                       cmocka_unit_test(test_a_clock_that_goes_back),
                                        cmocka_unit_test(test_leases_hold_after_a_start), cmocka_unit_test(test_damage)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

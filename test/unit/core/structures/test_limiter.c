@@ -34,7 +34,12 @@ static int close_region(void **state)
 
 static enum dict_status do_allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
 {
-    struct dict_step step = {.kind = kind, .key = (const uint8_t *)"ana", .key_bytes = 3, .count = count, .limit = limit, .period_ms = PERIOD_MS};
+    struct dict_step step = {.kind = kind,
+                             .key = (const uint8_t *)"ana",
+                             .key_bytes = 3,
+                             .count = count,
+                             .limit = limit,
+                             .period_ms = PERIOD_MS};
     return region_execute(&region, &step, now_us);
 }
 
@@ -94,7 +99,10 @@ static void changing_the_mode_forgets_no_counts(void **state)
 static void other_values_are_refused(void **state)
 {
     (void)state;
-    struct dict_step put = {.kind = DICT_PUT, .key = (const uint8_t *)"ana", .key_bytes = 3, .value = {DICT_DATA, 20, (const uint8_t[20]){0}}};
+    struct dict_step put = {.kind = DICT_PUT,
+                            .key = (const uint8_t *)"ana",
+                            .key_bytes = 3,
+                            .value = {DICT_DATA, 20, (const uint8_t[20]){0}}};
     assert_int_equal(region_execute(&region, &put, NOW_US), DICT_DONE);
     assert_int_equal(do_allow(DICT_ALLOW_STRICT, 1, 10, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_TYPE);
@@ -127,13 +135,15 @@ static void check_random_calls(struct rng *rng, uint32_t limit, uint32_t count_m
             allowed[allowed_calls++].count = count;
         } else {
             assert_false(is_retry);
-            assert_true(allowed_since(*now_us + (region.answer.retry_ms - 1) * 1000 - PERIOD_US - late_us) + count > limit);
+            assert_true(allowed_since(*now_us + (region.answer.retry_ms - 1) * 1000 - PERIOD_US - late_us) + count >
+                        limit);
             denied++;
         }
         assert_true(allowed_since(*now_us - PERIOD_US) + region.answer.remaining <= limit);
         assert_true(allowed_since(*now_us - PERIOD_US - late_us) + region.answer.remaining >= limit);
         is_retry = !is_allowed && rng_below(rng, 4) == 0;
-        *now_us += is_retry ? region.answer.retry_ms * 1000 : rng_below(rng, (uint32_t)(PERIOD_US * count_max / limit / 2));
+        *now_us +=
+            is_retry ? region.answer.retry_ms * 1000 : rng_below(rng, (uint32_t)(PERIOD_US * count_max / limit / 2));
         count = is_retry ? count : 1 + rng_below(rng, count_max);
     }
     assert_true(denied > 0 && allowed_calls > limit / count_max);
@@ -155,11 +165,12 @@ static void no_period_has_more_than_the_limit(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(counts_leave_the_window_one_period_later, open_region, close_region),
-                                       cmocka_unit_test_setup_teardown(the_largest_limit_does_not_overflow, open_region, close_region),
-                                       cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
-                                       cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
-                                       cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
-                                       cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(counts_leave_the_window_one_period_later, open_region, close_region),
+        cmocka_unit_test_setup_teardown(the_largest_limit_does_not_overflow, open_region, close_region),
+        cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
+        cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
+        cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
+        cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

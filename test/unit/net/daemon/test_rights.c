@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares range checks with a byte-by-byte model. Operations are tested in test/integration/security/test_rights.py. */
+/* Compares range checks with a byte-by-byte model. Operations are tested in
+ * test/integration/security/test_rights.py. */
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -33,7 +34,10 @@ static struct config parse_users(const char *users)
     struct config config;
     char text[4096];
     struct err err;
-    int n = snprintf(text, sizeof text, "grid = g segment_size = 4KiB nodes = 2 node 0 { address = a:1 } node 1 { address = b:1 } security { }\n%s", users);
+    int n = snprintf(
+        text, sizeof text,
+        "grid = g segment_size = 4KiB nodes = 2 node 0 { address = a:1 } node 1 { address = b:1 } security { }\n%s",
+        users);
     if (config_parse(&config, "t.cfg", text, (size_t)n, stderr, &err) != MCOMP_OK)
         fail_msg("%s\n%s", text, err.text);
     return config;
@@ -59,7 +63,8 @@ static void range_checks_match_bytewise_model(void **unused)
         uint64_t count = 1 + random_below(5);
         for (uint64_t i = 0; i < count; i++) {
             uint64_t from = random_below(AREA_BYTES - 1), to = from + 1 + random_below(AREA_BYTES - from);
-            snprintf(users + strlen(users), sizeof users - strlen(users), "%s%" PRIu64 "..%" PRIu64, i ? "," : "", from, to);
+            snprintf(users + strlen(users), sizeof users - strlen(users), "%s%" PRIu64 "..%" PRIu64, i ? "," : "", from,
+                     to);
             for (uint64_t at = from; at < to && at < AREA_BYTES; at++)
                 allowed[at] = true;
         }
@@ -70,8 +75,10 @@ static void range_checks_match_bytewise_model(void **unused)
         for (uint64_t from = 0; from < AREA_BYTES; from++) {
             bool all_allowed = true;
             for (uint64_t to = from; to < AREA_BYTES; to++) {
-                assert_int_equal(rights_check(rights, false, from, to, NULL), all_allowed ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
-                assert_int_equal(rights_check(rights, true, from, to, NULL), to == from ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
+                assert_int_equal(rights_check(rights, false, from, to, NULL),
+                                 all_allowed ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
+                assert_int_equal(rights_check(rights, true, from, to, NULL),
+                                 to == from ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
                 all_allowed = all_allowed && allowed[to];
             }
         }
@@ -83,12 +90,14 @@ static void range_checks_match_bytewise_model(void **unused)
 static void roles_grant_the_expected_rights(void **unused)
 {
     (void)unused;
-    struct config config = parse_users("user a { serial = A1 }\nuser b { serial = a2 }\nuser c { write = all snapshots = yes }\nuser d { read = all }");
+    struct config config = parse_users(
+        "user a { serial = A1 }\nuser b { serial = a2 }\nuser c { write = all snapshots = yes }\nuser d { read = all }");
     struct rights *rights;
     struct err err;
     rights_init(&config);
-    struct rights *admin = create_rights(IDENTITY_ADMIN, "b"), *node = create_rights(IDENTITY_NODE, ""), *a = create_rights(IDENTITY_USER, "a"),
-                  *c = create_rights(IDENTITY_USER, "c"), *d = create_rights(IDENTITY_USER, "d");
+    struct rights *admin = create_rights(IDENTITY_ADMIN, "b"), *node = create_rights(IDENTITY_NODE, ""),
+                  *a = create_rights(IDENTITY_USER, "a"), *c = create_rights(IDENTITY_USER, "c"),
+                  *d = create_rights(IDENTITY_USER, "d");
     assert_int_equal(rights_check(admin, true, 0, 8192, &err), MCOMP_OK);
     assert_int_equal(rights_check(admin, true, 0, 8193, &err), MCOMP_PERMISSION_DENIED);
     assert_int_equal(rights_check(node, true, 0, 8192, &err), MCOMP_OK); /* for migrations */
@@ -98,7 +107,8 @@ static void roles_grant_the_expected_rights(void **unused)
     assert_int_equal(d->privileges, MAY_MONITOR);
     assert_true(admin->owner != a->owner && a->owner != c->owner && node->owner != a->owner);
     assert_true(rights_include(admin, c) && rights_include(admin, d) && rights_include(c, a) && rights_include(a, a));
-    assert_true(!rights_include(c, d) && !rights_include(d, c) && !rights_include(a, d) && !rights_include(admin, node));
+    assert_true(!rights_include(c, d) && !rights_include(d, c) && !rights_include(a, d) &&
+                !rights_include(admin, node));
     for (const char *const *name = (const char *const[]){"b", "e", "", "A", NULL}; *name; name++) {
         struct identity who = {.role = IDENTITY_USER, .grid = "g", .serial = "a1"};
         snprintf(who.name, sizeof who.name, "%s", *name);
@@ -125,9 +135,13 @@ static void refusals_suggest_a_fix(void **unused)
     rights_init(&config);
     struct rights *a = create_rights(IDENTITY_USER, "a");
     assert_int_equal(rights_check(a, false, 4, 12, &err), MCOMP_PERMISSION_DENIED);
-    assert_string_equal(err.text, "user a may not read 0x8..0xc: it takes  read = \"..., 0x8..0xc\"  in the section  user \"a\"  (t.cfg:2)");
+    assert_string_equal(
+        err.text,
+        "user a may not read 0x8..0xc: it takes  read = \"..., 0x8..0xc\"  in the section  user \"a\"  (t.cfg:2)");
     assert_int_equal(rights_check(a, true, 1000, 1032, &err), MCOMP_PERMISSION_DENIED);
-    assert_string_equal(err.text, "user a may not write 0x400..0x408: it takes  write = \"0..1KiB, 0x400..0x408\"  in the section  user \"a\"  (t.cfg:2)");
+    assert_string_equal(
+        err.text,
+        "user a may not write 0x400..0x408: it takes  write = \"0..1KiB, 0x400..0x408\"  in the section  user \"a\"  (t.cfg:2)");
     assert_int_equal(rights_check_privilege(a, MAY_FETCH, "fetch snapshots", &err), MCOMP_PERMISSION_DENIED);
     assert_non_null(strstr(err.text, "snapshots = true  read = \"all\""));
     rights_free(a);

@@ -48,21 +48,25 @@ struct fixture {
 };
 
 /** The peers that the name resolves to, in order. Read by the resolver thread. */
-static _Atomic uint32_t name_peers; /* one byte per peer, lowest first: peer number plus one */
+static _Atomic uint32_t name_peers;   /* one byte per peer, lowest first: peer number plus one */
 static _Atomic uint32_t second_peers; /* the peers that the name of the node's second process resolves to */
 static _Atomic uint32_t lookups;
 static uint16_t ports[PEERS];
 
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
-                                        size_t *count, struct err *err)
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err);
+enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
+                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                        struct err *err)
 {
     (void)passive;
     lookups++;
     *count = 0;
-    for (uint32_t peers = endpoint->port == SECOND_PORT ? second_peers : name_peers; peers && *count < max; peers >>= 8) {
-        struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = ports[(peers & 0xff) - 1], .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    for (uint32_t peers = endpoint->port == SECOND_PORT ? second_peers : name_peers; peers && *count < max;
+         peers >>= 8) {
+        struct sockaddr_in address = {
+            .sin_family = AF_INET, .sin_port = ports[(peers & 0xff) - 1], .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
         memset(&out[*count], 0, sizeof *out);
         memcpy(&out[*count], &address, sizeof address);
         out_len[(*count)++] = sizeof address;
@@ -173,14 +177,17 @@ static void on_lost(void *arg, uint32_t node, const struct err *err)
 static int set_up(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = on_frame, .lost = on_lost, .arg = fixture};
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_handshake, .frame = on_frame, .lost = on_lost, .arg = fixture};
     struct err err;
     fixture->loop = ev_loop_new(0);
     fixture->config = (struct config){.nodes = 1, .node = fixture->node};
     for (uint8_t i = 0; i < PEERS; i++)
         peer_open(&fixture->peer[i], fixture->loop, i);
     lookups = 0;
-    assert_int_equal(dialler_open(&fixture->dialler, &fixture->config, LOOKUP_SERVERS, fixture->loop, LIMIT, &calls, &err), MCOMP_OK);
+    assert_int_equal(
+        dialler_open(&fixture->dialler, &fixture->config, LOOKUP_SERVERS, fixture->loop, LIMIT, &calls, &err),
+        MCOMP_OK);
     fixture->dialler.address_timeout_s = LONG_TIMEOUT_S;
     *state = fixture;
     return 0;
@@ -242,7 +249,7 @@ static void wrong_node_receives_only_the_handshake(void **state)
 static void every_address_of_a_name_is_tried(void **state)
 {
     struct fixture *fixture = *state;
-    peer_close(&fixture->peer[0]); /* refuses connections */
+    peer_close(&fixture->peer[0]);     /* refuses connections */
     name_peers = 1 | 3 << 8 | 2 << 16; /* peer 0, then 2, which is another node, then 1 */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->replies, 1);
@@ -346,7 +353,8 @@ static void each_kind_of_failure_is_reported_once(void **state)
         run_until(fixture, &fixture->losses, i);
         assert_int_equal(fixture->logged_losses, 1);
     }
-    name_peers = 2; /* from here on, a dropped attempt leaves a lookup in flight, whose result the next attempt may get */
+    /* from here on, a dropped attempt leaves a lookup in flight, whose result the next attempt may get */
+    name_peers = 2;
     for (uint32_t i = 0; i < 2; i++) {
         dialler_send(&fixture->dialler, 0, byte_frame(7));
         err_set(&err, MCOMP_UNAUTHENTICATED, "the certificate of another node answers there");

@@ -19,7 +19,8 @@
 #define BYTES (3u << 20)
 
 /* Our record layer supports the first two; the last falls back to OpenSSL. */
-static const char *const suites[] = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"};
+static const char *const suites[] = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384",
+                                     "TLS_CHACHA20_POLY1305_SHA256"};
 #define SUITES (sizeof suites / sizeof *suites)
 
 static char directory[] = "/tmp/mcomp-secure-XXXXXX";
@@ -31,7 +32,8 @@ struct pair {
     struct err server_err, client_err;
 };
 
-static struct tls_context *create_grid_context(const char *grid, const char *name, const char *uri, const struct certificate_defects *defects)
+static struct tls_context *create_grid_context(const char *grid, const char *name, const char *uri,
+                                               const struct certificate_defects *defects)
 {
     struct tls_context_files files;
     struct tls_context *context;
@@ -89,7 +91,8 @@ static void close_pair(struct pair *pair)
 
 /* ---- data transfer ---- */
 
-/** Sends and receives in random chunks until all data has arrived. Unaccepted bytes are resent from a different address. */
+/** Sends and receives in random chunks until all data has arrived. Unaccepted bytes are resent from a different
+ *  address. */
 static void transfer(struct channel *from, struct channel *to, const uint8_t *data, uint8_t *arrived, unsigned seed)
 {
     size_t sent = 0, got = 0;
@@ -145,7 +148,8 @@ static void check_trim_keeps_unread_data(struct pair *pair)
     assert_string_equal(received, message);
 }
 
-/** Receiving must not flush a byte that was reported as not accepted: callers rely on nodes never executing a partial frame. */
+/** Receiving must not flush a byte that was reported as not accepted: callers rely on nodes never executing a partial
+ *  frame. */
 static void check_receive_does_not_flush(struct pair *pair)
 {
     char message[16000] = {1}, received[sizeof message];
@@ -191,7 +195,8 @@ static void restrict_cipher_suite(struct tls_context *context, const char *suite
 static void check_transfer(const char *suite)
 {
     struct pair pair;
-    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL), *client = create_context("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL),
+                       *client = create_context("ana", "mcomp://main/user/ana", NULL);
     restrict_cipher_suite(server, suite);
     run_handshake(&pair, server, client, 1);
     if (pair.server_step != CHANNEL_READY || pair.client_step != CHANNEL_READY)
@@ -241,7 +246,8 @@ static void receive_can_block(void **state)
     char received[8];
     for (size_t i = 0; i < SUITES; i++) {
         struct pair pair;
-        struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL), *client = create_context("ana", "mcomp://main/user/ana", NULL);
+        struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL),
+                           *client = create_context("ana", "mcomp://main/user/ana", NULL);
         restrict_cipher_suite(server, suites[i]);
         run_handshake(&pair, server, client, 1);
         bool waits = channel_tls_allow_blocking(&pair.client);
@@ -306,7 +312,8 @@ static void check_key_update_limit(const char *suite)
     assert_int_equal(SSL_write(eve, message, sizeof message), sizeof message);
     assert_int_equal(channel_recv(&pair.server, received, sizeof received), sizeof received);
     assert_string_equal(received, message);
-    assert_int_equal(SSL_read(eve, received, sizeof received), -1); /* consumes the replies, which arrived without data */
+    /* consumes the replies, which arrived without data */
+    assert_int_equal(SSL_read(eve, received, sizeof received), -1);
     assert_int_equal(channel_send(&pair.server, &part, 1), sizeof message);
     assert_int_equal(SSL_read(eve, received, sizeof received), sizeof received);
     assert_false(request_key_updates(&pair, eve, 20000));
@@ -359,7 +366,8 @@ static void fragmented_records_are_reassembled(void **state)
         check_fragmented_records(suites[i]);
 }
 
-/** A client receives into several buffers. An error that follows the data must be returned by the next call, even if the socket stays idle. */
+/** A client receives into several buffers. An error that follows the data must be returned by the next call, even if
+ *  the socket stays idle. */
 static void errors_after_data_are_reported(void **state)
 {
     (void)state;
@@ -367,7 +375,8 @@ static void errors_after_data_are_reported(void **state)
     char message[] = "and then nonsense", received[sizeof message], rest[64];
     const uint8_t garbage[5 + 32] = {0x17, 3, 3, 0, 32};
     const struct iovec part = {message, sizeof message}, buffers[] = {{received, sizeof received}, {rest, sizeof rest}};
-    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL), *client = create_context("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL),
+                       *client = create_context("ana", "mcomp://main/user/ana", NULL);
     run_handshake(&pair, server, client, 1);
     assert_int_equal(channel_send(&pair.server, &part, 1), sizeof message);
     assert_int_equal(write(pair.server.fd, garbage, sizeof garbage), sizeof garbage);
@@ -388,7 +397,8 @@ static void closing_does_not_flush_last_byte(void **state)
     const uint8_t garbage[5 + 32] = {0x17, 3, 3, 0, 32};
     char message[16000] = {1}, received[sizeof message];
     const struct iovec all = {message, sizeof message};
-    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL), *client = create_context("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL),
+                       *client = create_context("ana", "mcomp://main/user/ana", NULL);
     for (size_t i = 0; i < SUITES; i++) {
         struct pair pair;
         restrict_cipher_suite(server, suites[i]);
@@ -431,13 +441,15 @@ static size_t receive_all(struct pair *pair, char *received, size_t capacity)
     return got;
 }
 
-/** Clients resend unaccepted bytes, so all that the peer may have read must count as accepted, even if the connection breaks in the same call. */
+/** Clients resend unaccepted bytes, so all that the peer may have read must count as accepted, even if the connection
+ *  breaks in the same call. */
 static void sent_bytes_count_as_accepted(void **state)
 {
     (void)state;
     const size_t total = 600000, first = 16000;
     char *message = calloc(1, total), *received = malloc(total);
-    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL), *client = create_context("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL),
+                       *client = create_context("ana", "mcomp://main/user/ana", NULL);
     for (int round = 0; round < 8; round++) {
         struct pair pair;
         const struct iovec before = {message, first}, all = {message, total};
@@ -484,7 +496,8 @@ static void clients_are_refused(void **state)
     } table[] = {
         {{.from_days = -9, .to_days = -2}, "user ana| expired at |the clock of node 1 says|mcomp cert user ana"},
         {{.from_days = 2, .to_days = 9}, "user ana|not valid before|the clock of node 1 says|set the clock"},
-        {{.issuer = foreign_authority}, "user ana|not issued by the authority of grid \"main\"|same ca.crt|mcomp cert user ana"},
+        {{.issuer = foreign_authority},
+         "user ana|not issued by the authority of grid \"main\"|same ca.crt|mcomp cert user ana"},
     };
     struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL);
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
@@ -525,7 +538,8 @@ static void revoked_certificates_are_refused(void **state)
     (void)state;
     struct pair pair;
     struct tls_context *server = create_custom_context("mcomp://main/node/1", "1b a1b ", CONFIG_RECORDS_MCOMP);
-    struct tls_context *client = create_custom_context("mcomp://main/admin/root", "a1 a1b0 0a1b ", CONFIG_RECORDS_MCOMP);
+    struct tls_context *client =
+        create_custom_context("mcomp://main/admin/root", "a1 a1b0 0a1b ", CONFIG_RECORDS_MCOMP);
     run_handshake(&pair, server, client, 1);
     assert_int_equal(pair.client_step, CHANNEL_READY);
     assert_int_equal(pair.server_step, CHANNEL_REFUSED);
@@ -549,8 +563,10 @@ static void interoperates_with_openssl_records(void **state)
     (void)state;
     for (int i = 0; i < 3; i++) {
         struct pair pair;
-        struct tls_context *server = create_custom_context("mcomp://main/node/1", "", i == 1 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
-        struct tls_context *client = create_custom_context("mcomp://main/user/ana", "", i == 2 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
+        struct tls_context *server =
+            create_custom_context("mcomp://main/node/1", "", i == 1 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
+        struct tls_context *client =
+            create_custom_context("mcomp://main/user/ana", "", i == 2 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
         run_handshake(&pair, server, client, 1);
         assert_int_equal(pair.server_step, CHANNEL_READY);
         assert_int_equal(channel_has_own_records(&pair.server), i == 1);
@@ -571,7 +587,10 @@ static void nodes_are_refused(void **state)
         struct certificate_defects defects;
         const char *client, *server;
     } table[] = {
-        {"mcomp://main/node/1", {.from_days = -9, .to_days = -2}, "node 1| expired at |this machine says|mcomp cert node 1", "certificate has expired"},
+        {"mcomp://main/node/1",
+         {.from_days = -9, .to_days = -2},
+         "node 1| expired at |this machine says|mcomp cert node 1",
+         "certificate has expired"},
         {"mcomp://main/node/1", {.issuer = foreign_authority}, "node 1|not issued by the authority", "ca.crt"},
         {"mcomp://main/node/2", {0}, "node 2 answers there, not node 1", "does not accept our certificate"},
         {"mcomp://main/user/eve", {0}, "user eve answers there, not that of node 1", "does not accept our certificate"},
@@ -600,7 +619,8 @@ static void error_names_the_other_grid(void **state)
     struct tls_context *server = create_context("node-1", "mcomp://main/node/1", NULL);
     run_handshake(&pair, server, client, 1);
     assert_int_equal(pair.client_step, CHANNEL_FAILED);
-    expect_words(&pair.client_err, "node 1 of grid \"main\" answers there|this is grid \"other\"|compare the addresses");
+    expect_words(&pair.client_err,
+                 "node 1 of grid \"main\" answers there|this is grid \"other\"|compare the addresses");
     close_pair(&pair);
     tls_context_close(client);
     tls_context_close(server);
@@ -646,7 +666,8 @@ static void invalid_files_are_rejected(void **state)
     expect_words(&err, "one.crt.not|No such file|mcomp cert");
     assert_int_equal(tls_context_open(&context, &fine, "other", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "one.crt|for grid \"main\", and this is grid \"other\"");
-    const struct certificate_defects no_identity = {.uri = ""}, two = {.uri = "mcomp://main/user/a,URI:mcomp://main/user/b"};
+    const struct certificate_defects no_identity = {.uri = ""},
+                                     two = {.uri = "mcomp://main/user/a,URI:mcomp://main/user/b"};
     const struct certificate_defects wrong = {.uri = "mcomp://main/boss/a"};
     authority_issue(authority, directory, "odd", "", &no_identity, &files);
     assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
@@ -709,14 +730,20 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(data_is_transferred_with_each_suite),       cmocka_unit_test(clients_are_refused), cmocka_unit_test(nodes_are_refused),
+        cmocka_unit_test(data_is_transferred_with_each_suite),
+        cmocka_unit_test(clients_are_refused),
+        cmocka_unit_test(nodes_are_refused),
         cmocka_unit_test(error_names_the_other_grid),
-        cmocka_unit_test(plaintext_peers_are_detected), cmocka_unit_test(invalid_files_are_rejected),  cmocka_unit_test(files_are_reloaded),
-        cmocka_unit_test(key_updates_are_limited), cmocka_unit_test(fragmented_records_are_reassembled),
+        cmocka_unit_test(plaintext_peers_are_detected),
+        cmocka_unit_test(invalid_files_are_rejected),
+        cmocka_unit_test(files_are_reloaded),
+        cmocka_unit_test(key_updates_are_limited),
+        cmocka_unit_test(fragmented_records_are_reassembled),
         cmocka_unit_test(revoked_certificates_are_refused),
         cmocka_unit_test(interoperates_with_openssl_records),
         cmocka_unit_test(errors_after_data_are_reported),
-        cmocka_unit_test(closing_does_not_flush_last_byte), cmocka_unit_test(sent_bytes_count_as_accepted),
+        cmocka_unit_test(closing_does_not_flush_last_byte),
+        cmocka_unit_test(sent_bytes_count_as_accepted),
         cmocka_unit_test(receive_can_block),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);

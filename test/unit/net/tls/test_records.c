@@ -22,7 +22,8 @@ static struct tls_context_files files;
 /* ---- shared keys without a handshake ---- */
 
 /* RFC 8448, section 3: client_application_traffic_secret_0 */
-static const char line[] = "CLIENT_TRAFFIC_SECRET_0 00 9E40646ce79a7f9dc05af8889bce6552875afa0b06df0087f792ebb7c17504a5";
+static const char line[] =
+    "CLIENT_TRAFFIC_SECRET_0 00 9E40646ce79a7f9dc05af8889bce6552875afa0b06df0087f792ebb7c17504a5";
 
 /** Sets up a record layer that reads its own output, so that a test can act as the peer. */
 static struct record_layer *open_echo(bool connected)
@@ -36,7 +37,8 @@ static struct record_layer *open_echo(bool connected)
     assert_int_equal(secrets.client.count, 32);
     records->key_max = RECORD_KEY_MAX;
     records->is_client = connected;
-    assert_true(keys_open(&records->in, cipher, &secrets.client, false) && keys_open(&records->out, cipher, &secrets.client, true));
+    assert_true(keys_open(&records->in, cipher, &secrets.client, false) &&
+                keys_open(&records->out, cipher, &secrets.client, true));
     SSL_free(session);
     SSL_CTX_free(context);
     return records;
@@ -55,10 +57,11 @@ static size_t seal_record(struct record_layer *records, uint8_t kind, const uint
 static void matches_rfc_8448_example(void **state)
 {
     (void)state;
-    static const uint8_t record[] = {0x17, 0x03, 0x03, 0x00, 0x43, 0xa2, 0x3f, 0x70, 0x54, 0xb6, 0x2c, 0x94, 0xd0, 0xaf, 0xfa, 0xfe, 0x82, 0x28,
-                                     0xba, 0x55, 0xcb, 0xef, 0xac, 0xea, 0x42, 0xf9, 0x14, 0xaa, 0x66, 0xbc, 0xab, 0x3f, 0x2b, 0x98, 0x19, 0xa8,
-                                     0xa5, 0xb4, 0x6b, 0x39, 0x5b, 0xd5, 0x4a, 0x9a, 0x20, 0x44, 0x1e, 0x2b, 0x62, 0x97, 0x4e, 0x1f, 0x5a, 0x62,
-                                     0x92, 0xa2, 0x97, 0x70, 0x14, 0xbd, 0x1e, 0x3d, 0xea, 0xe6, 0x3a, 0xee, 0xbb, 0x21, 0x69, 0x49, 0x15, 0xe4};
+    static const uint8_t record[] = {
+        0x17, 0x03, 0x03, 0x00, 0x43, 0xa2, 0x3f, 0x70, 0x54, 0xb6, 0x2c, 0x94, 0xd0, 0xaf, 0xfa, 0xfe, 0x82, 0x28,
+        0xba, 0x55, 0xcb, 0xef, 0xac, 0xea, 0x42, 0xf9, 0x14, 0xaa, 0x66, 0xbc, 0xab, 0x3f, 0x2b, 0x98, 0x19, 0xa8,
+        0xa5, 0xb4, 0x6b, 0x39, 0x5b, 0xd5, 0x4a, 0x9a, 0x20, 0x44, 0x1e, 0x2b, 0x62, 0x97, 0x4e, 0x1f, 0x5a, 0x62,
+        0x92, 0xa2, 0x97, 0x70, 0x14, 0xbd, 0x1e, 0x3d, 0xea, 0xe6, 0x3a, 0xee, 0xbb, 0x21, 0x69, 0x49, 0x15, 0xe4};
     static const uint8_t end[] = {0x17, 0x03, 0x03, 0x00, 0x13, 0xc9, 0x87, 0x27, 0x60, 0x65, 0x56, 0x66,
                                   0xb7, 0x4d, 0x7f, 0xf1, 0x15, 0x3e, 0xfd, 0x6d, 0xb6, 0xd0, 0xb0, 0xe3};
     uint8_t plaintext[50], sealed[200], received[100];
@@ -110,14 +113,16 @@ static void invalid_contents_are_rejected(void **state)
         size_t data;
         struct record_layer *records = open_echo(false);
         size_t bytes = seal_record(records, table[i].kind, table[i].content, table[i].bytes, record);
-        if (records_unseal(records, record, bytes, received, &data) != table[i].result || records->alert != table[i].alert)
+        if (records_unseal(records, record, bytes, received, &data) != table[i].result ||
+            records->alert != table[i].alert)
             fail_msg("row %zu: alert %d", i, records->alert);
         assert_int_equal(data, table[i].kind == DATA ? table[i].bytes : 0);
         records_close(records);
     }
 }
 
-/** A client accepts session tickets in any fragmentation. Other records must not be interleaved, and the amount is limited. */
+/** A client accepts session tickets in any fragmentation. Other records must not be interleaved, and the amount is
+ *  limited. */
 static void tickets_are_skipped(void **state)
 {
     (void)state;
@@ -143,7 +148,8 @@ static void tickets_are_skipped(void **state)
     records = open_echo(true);
     for (unsigned i = 0; i <= RECORD_IDLE_MAX; i++) {
         bytes = seal_record(records, HANDSHAKE, ticket, 7, record);
-        assert_int_equal(records_unseal(records, record, bytes, received, &data), i < RECORD_IDLE_MAX ? RECORD_CONTROL : RECORD_FAILED);
+        assert_int_equal(records_unseal(records, record, bytes, received, &data),
+                         i < RECORD_IDLE_MAX ? RECORD_CONTROL : RECORD_FAILED);
     }
     records_close(records);
 }
@@ -189,7 +195,8 @@ static void record_length_is_limited(void **state)
     struct record_layer *records = open_echo(false);
     assert_int_equal(records_peek_length(longest, 4), 0);
     assert_int_equal(records_peek_length(longest, 5), 0);
-    assert_int_equal(records_peek_length(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
+    /* rejected without waiting for the body */
+    assert_int_equal(records_peek_length(none, 5), 5 + RECORD_SEALED_BYTES + 1);
     assert_int_equal(records_unseal(records, none, 5 + RECORD_SEALED_BYTES + 1, received, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_RECORD_OVERFLOW);
     plaintext[RECORD_BYTES] = 1;
@@ -232,7 +239,8 @@ static SSL *create_session(bool accepting, const char *suite)
     return session;
 }
 
-/** Performs a handshake, sets up *records for our side, and returns the peer's session. The peer writes to an output buffer that it does not read itself. */
+/** Performs a handshake, sets up *records for our side, and returns the peer's session. The peer writes to an output
+ *  buffer that it does not read itself. */
 static SSL *run_handshake(struct record_layer **records, bool accepting, const char *suite)
 {
     SSL *ours = create_session(accepting, suite), *other = create_session(!accepting, suite);
@@ -267,7 +275,8 @@ static size_t receive_from_peer(struct record_layer *records, SSL *other, uint8_
     return got;
 }
 
-static void send_to_peer(struct record_layer *records, SSL *other, const uint8_t *plaintext, size_t bytes, uint8_t *record)
+static void send_to_peer(struct record_layer *records, SSL *other, const uint8_t *plaintext, size_t bytes,
+                         uint8_t *record)
 {
     size_t renewed = records_need_key_update(records) ? records_update_key(records, record) : 0;
     size_t sealed = records_seal(records, plaintext, bytes, record + renewed);
@@ -288,7 +297,8 @@ static void exchange_with_openssl(bool accepting, const char *suite)
         size_t bytes = i % 3 ? i * 7 + 1 : RECORD_BYTES - i * 200;
         SSL_set_block_padding(other, i % 2 ? 512 : 0);
         if (i % 16 == 15)
-            assert_int_equal(SSL_key_update(other, i % 32 == 15 ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED), 1);
+            assert_int_equal(
+                SSL_key_update(other, i % 32 == 15 ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED), 1);
         send_to_peer(records, other, plaintext, bytes, record);
         assert_int_equal(SSL_read(other, received, (int)BUFFER_BYTES), bytes);
         assert_memory_equal(received, plaintext, bytes);
@@ -354,8 +364,12 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(matches_rfc_8448_example), cmocka_unit_test(invalid_contents_are_rejected),      cmocka_unit_test(tickets_are_skipped),
-        cmocka_unit_test(corruption_is_detected),   cmocka_unit_test(record_length_is_limited), cmocka_unit_test(interoperates_with_openssl),
+        cmocka_unit_test(matches_rfc_8448_example),
+        cmocka_unit_test(invalid_contents_are_rejected),
+        cmocka_unit_test(tickets_are_skipped),
+        cmocka_unit_test(corruption_is_detected),
+        cmocka_unit_test(record_length_is_limited),
+        cmocka_unit_test(interoperates_with_openssl),
         cmocka_unit_test(short_records_are_left_to_openssl),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);

@@ -33,7 +33,8 @@ static int setup(void **state UNUSED)
     return 0;
 }
 
-/** Checks that both decoders agree on a request. If it is short, does the same for each truncation and for each byte with one bit flipped. */
+/** Checks that both decoders agree on a request. If it is short, does the same for each truncation and for each byte
+ *  with one bit flipped. */
 static void compare_request(const Mcomp__V1__Request *request)
 {
     struct arena arena;
@@ -54,20 +55,25 @@ static void requests_match(void **state UNUSED)
 {
     static ProtobufCBinaryData keys[COUNT_MAX];
     static Mcomp__V1__DictItem items[COUNT_MAX], *item_list[COUNT_MAX];
-    Mcomp__V1__Part part = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__part__descriptor), .address = 1u << 16, .length = 1u << 20, .id = UINT64_MAX};
+    Mcomp__V1__Part part = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__part__descriptor), .address = 1u << 16,
+                            .length = 1u << 20, .id = UINT64_MAX};
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     request.id = 7;
     request.timeout_ms = 1000;
     for (size_t i = 0; i < COUNT_MAX; i++) {
         keys[i] = (ProtobufCBinaryData){(i + 1) % 200, data};
-        Mcomp__V1__Value *value = &values[i - (values[i].value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)]; /* Clients cannot put that type. */
+        /* Clients cannot put that type. */
+        Mcomp__V1__Value *value = &values[i - (values[i].value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)];
         items[i] = (Mcomp__V1__DictItem){PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_item__descriptor), keys[i], value};
         item_list[i] = &items[i];
     }
     for (size_t i = 0; i < sizeof counts / sizeof *counts; i++) {
-        Mcomp__V1__DictGetMany get = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_get_many__descriptor), &part, counts[i], keys};
-        Mcomp__V1__DictRemoveMany remove = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_remove_many__descriptor), &part, counts[i], keys};
-        Mcomp__V1__DictPutMany put = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_put_many__descriptor), &part, counts[i], item_list, i % 2 * 60000};
+        Mcomp__V1__DictGetMany get = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_get_many__descriptor), &part, counts[i],
+                                      keys};
+        Mcomp__V1__DictRemoveMany remove = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_remove_many__descriptor), &part,
+                                            counts[i], keys};
+        Mcomp__V1__DictPutMany put = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_put_many__descriptor), &part, counts[i],
+                                      item_list, i % 2 * 60000};
         request.op_case = MCOMP__V1__REQUEST__OP_DICT_GET_MANY;
         request.dict_get_many = &get;
         compare_request(&request);
@@ -84,16 +90,20 @@ static void requests_match(void **state UNUSED)
 static void compare_response(uint64_t id, size_t count)
 {
     static Mcomp__V1__DictEntry entries[COUNT_MAX], *entry_list[COUNT_MAX];
-    Mcomp__V1__DictGetManyResult result = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_get_many_result__descriptor), count, entry_list};
+    Mcomp__V1__DictGetManyResult result = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_get_many_result__descriptor), count,
+                                           entry_list};
     uint8_t *end = wire_begin_get_many(frame, id);
     for (size_t i = 0; i < count; i++) {
         Mcomp__V1__Value *value = &values[i];
         enum wire_value_type type = (enum wire_value_type)value->value_case;
-        bool has_bytes = type == WIRE_VALUE_DATA || type == WIRE_VALUE_TEXT || type == WIRE_VALUE_JSON, is_missing = i % 7 == 3;
-        const struct wire_dict_entry found = {type, has_bytes ? (uint32_t)value->data.len : 8, has_bytes ? data : (const uint8_t *)&value->integer,
-                                              UINT64_MAX >> i % 64, i % 3 * (UINT64_MAX / 2)};
-        entries[i] = (Mcomp__V1__DictEntry){PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_entry__descriptor), .value = is_missing ? NULL : value,
-                                            .version = is_missing ? 0 : found.version, .left_ms = is_missing ? 0 : found.left_ms};
+        bool has_bytes = type == WIRE_VALUE_DATA || type == WIRE_VALUE_TEXT || type == WIRE_VALUE_JSON,
+             is_missing = i % 7 == 3;
+        const struct wire_dict_entry found = {type, has_bytes ? (uint32_t)value->data.len : 8,
+                                              has_bytes ? data : (const uint8_t *)&value->integer, UINT64_MAX >> i % 64,
+                                              i % 3 * (UINT64_MAX / 2)};
+        entries[i] = (Mcomp__V1__DictEntry){
+            PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__dict_entry__descriptor), .value = is_missing ? NULL : value,
+            .version = is_missing ? 0 : found.version, .left_ms = is_missing ? 0 : found.left_ms};
         entry_list[i] = &entries[i];
         const uint8_t *begin = end;
         end = wire_put_batch_entry(end, is_missing ? NULL : &found);

@@ -33,7 +33,8 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
     used_fast_path = wire_decode_key_request(frame + header, end, &key);
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, body, frame + header);
     assert_non_null(request);
-    assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body); /* the request has the usual layout and no unknown fields */
+    /* the request has the usual layout and no unknown fields */
+    assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body);
     return request;
 }
 
@@ -46,7 +47,8 @@ static Mcomp__V1__Request *encode_waiting_step(const struct wire_step *step, uin
     end = wire_put_step(frame, 7, 1000, &lane, message, (size_t)(end - message), wait_ms);
     Mcomp__V1__Request *request = unpack(frame, end);
     assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_EXECUTE_STEPS);
-    assert_true(request->id == 7 && request->timeout_ms == 1000 && request->execute_steps->id->sequence == lane.sequence);
+    assert_true(request->id == 7 && request->timeout_ms == 1000 &&
+                request->execute_steps->id->sequence == lane.sequence);
     assert_int_equal(request->execute_steps->wait_ms, wait_ms);
     assert_int_equal(request->execute_steps->items->n_steps, 1);
     const Mcomp__V1__Part *part = request->execute_steps->items->steps[0]->part;
@@ -67,7 +69,8 @@ static void assert_bytes(const ProtobufCBinaryData *found, const uint8_t *expect
 
 static struct wire_step step_of(enum wire_step_kind kind, size_t key_bytes)
 {
-    return (struct wire_step){.kind = kind, .part = {(UINT64_C(1) << 56) - 1, 1 << 20, UINT64_MAX}, .key = data, .key_bytes = key_bytes};
+    return (struct wire_step){
+        .kind = kind, .part = {(UINT64_C(1) << 56) - 1, 1 << 20, UINT64_MAX}, .key = data, .key_bytes = key_bytes};
 }
 
 static void puts_of_any_size_match(void **state)
@@ -116,7 +119,8 @@ static void other_steps_match(void **state)
         Mcomp__V1__Request *request = encode_step(&step);
         const Mcomp__V1__DictAdd *add = request->execute_steps->items->steps[0]->dict_add;
         assert_true(add->delta_case == MCOMP__V1__DICT_ADD__DELTA_INTEGER && add->integer == integers[i]);
-        assert_true(used_fast_path || integers[i] == INT64_MIN || integers[i] == INT64_MAX); /* the fast path handles varints of up to eight bytes */
+        /* the fast path handles varints of up to eight bytes */
+        assert_true(used_fast_path || integers[i] == INT64_MIN || integers[i] == INT64_MAX);
         mcomp__v1__request__free_unpacked(request, NULL);
     }
     struct wire_step step = step_of(WIRE_STEP_ADD, 3);
@@ -193,7 +197,8 @@ static void gets_of_any_size_match(void **state)
     for (size_t i = 0; i < SIZES; i++) {
         uint8_t frame[FRAME_BYTES], message[FRAME_BYTES];
         uint8_t *end = wire_dict_get_put(message, &part, data, sizes[i]);
-        Mcomp__V1__Request *request = unpack(frame, wire_put_dict_get(frame, 7, 1000, message, (size_t)(end - message)));
+        Mcomp__V1__Request *request =
+            unpack(frame, wire_put_dict_get(frame, 7, 1000, message, (size_t)(end - message)));
         assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_DICT_GET);
         assert_bytes(&request->dict_get->key, data, sizes[i]);
         assert_int_equal(request->dict_get->part->id, 99);
@@ -209,14 +214,16 @@ static void check_response(Mcomp__V1__Response *full, struct wire_response *resp
     full->id = 7;
     full->status = MCOMP__V1__STATUS__STATUS_OK;
     size_t bytes = protobuf_c_message_pack(&full->base, body), header = varint_size(bytes);
-    if (full->result_case == MCOMP__V1__RESPONSE__RESULT_DICT_GET) { /* nodes encode this response without generated code */
+    /* nodes encode this response without generated code */
+    if (full->result_case == MCOMP__V1__RESPONSE__RESULT_DICT_GET) {
         assert_int_equal(wire_put_dict_get_result(frame, full->id, full->dict_get->entry) - frame, header + bytes);
         assert_memory_equal(frame + header, body, bytes);
         const Mcomp__V1__DictEntry *entry = full->dict_get->entry;
         struct wire_dict_entry found = {0};
         if (entry)
-            found = (struct wire_dict_entry){(enum wire_value_type)entry->value->value_case, (uint32_t)entry->value->json.len, entry->value->json.data,
-                                        entry->version, entry->left_ms};
+            found = (struct wire_dict_entry){(enum wire_value_type)entry->value->value_case,
+                                             (uint32_t)entry->value->json.len, entry->value->json.data, entry->version,
+                                             entry->left_ms};
         if (entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_JSON)
             found.data = (const uint8_t *)&entry->value->integer;
         memset(frame, 0, sizeof frame);
@@ -231,8 +238,17 @@ static void check_response(Mcomp__V1__Response *full, struct wire_response *resp
 static void step_responses_match(void **state)
 {
     (void)state;
-    static const uint64_t versions[] = {0, 1, 127, 128, 0x1234567, 0x123456789a, 0x6123456789abc, 0xfedcba98765432, (UINT64_C(1) << 56) - 1,
-                                        UINT64_C(1) << 56, UINT64_MAX};
+    static const uint64_t versions[] = {0,
+                                        1,
+                                        127,
+                                        128,
+                                        0x1234567,
+                                        0x123456789a,
+                                        0x6123456789abc,
+                                        0xfedcba98765432,
+                                        (UINT64_C(1) << 56) - 1,
+                                        UINT64_C(1) << 56,
+                                        UINT64_MAX};
     static const int64_t sums[] = {0, -1, 63, 64, INT64_MAX, INT64_MIN};
     for (size_t i = 0; i < sizeof versions / sizeof versions[0]; i++) {
         for (size_t k = 0; k <= sizeof sums / sizeof sums[0] + 1; k++) {
@@ -253,11 +269,13 @@ static void step_responses_match(void **state)
             assert_memory_equal(found + 1, wanted, bytes);
             uint8_t record[WIRE_KEY_RECORD_BYTES], usual[128], quick[128];
             static const uint8_t id[16] = {8, 7}; /* the encoded request id field */
-            wire_put_key_record(record, result.found, result.version, (enum wire_value_type)value.value_case, k > 0 ? (const uint8_t *)&value.integer : NULL);
+            wire_put_key_record(record, result.found, result.version, (enum wire_value_type)value.value_case,
+                                k > 0 ? (const uint8_t *)&value.integer : NULL);
             assert_memory_equal(record, found, 1 + bytes);
             for (size_t at = 1 + bytes; at < sizeof record; at++)
                 assert_int_equal(record[at], 0);
-            const uint8_t *end = wire_put_step_result(usual, 7, MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED, wanted, bytes);
+            const uint8_t *end = wire_put_step_result(
+                usual, 7, MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED, wanted, bytes);
             assert_int_equal(wire_put_step_response(quick, id, 2, record) - quick, end - usual);
             assert_memory_equal(quick, usual, (size_t)(end - usual));
         }
@@ -287,7 +305,8 @@ static void results_match(void **state)
     value.json = (ProtobufCBinaryData){4000, data};
     check_response(&full, &response, &arena);
     assert_true(wire_decode_dict_get_result(response.data, response.data_bytes, &answer) && answer.found);
-    assert_true(answer.value.type == WIRE_VALUE_JSON && answer.value.bytes == 4000 && memcmp(answer.value.data, data, 4000) == 0);
+    assert_true(answer.value.type == WIRE_VALUE_JSON && answer.value.bytes == 4000 &&
+                memcmp(answer.value.data, data, 4000) == 0);
     assert_false(wire_decode_dict_get_result(response.data, response.data_bytes - 1, &answer));
     value.value_case = MCOMP__V1__VALUE__VALUE_REAL;
     value.real = -1.5;
@@ -320,14 +339,17 @@ static void results_match(void **state)
     assert_true(wire_decode_step_result(response.txn->step.data, response.txn->step.bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_INTEGER && answer.value.integer == INT64_MIN);
     assert_true(answer.allowed && answer.remaining == 300 && answer.retry_after_ms == 70000);
-    result = (Mcomp__V1__TransactionResult){.base = result.base, .outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED, .reason = 2,
+    result = (Mcomp__V1__TransactionResult){.base = result.base,
+                                            .outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED,
+                                            .reason = 2,
                                             .refusal = MCOMP__V1__REFUSAL__REFUSAL_FULL};
     check_response(&full, &response, &arena);
     assert_true(!response.txn->step.data && response.txn->refusal == MCOMP__V1__REFUSAL__REFUSAL_FULL);
     arena_close(&arena);
 }
 
-/** Checks that the inline decoders accept a node's response, and never disagree with the general ones if it is cut or one byte is changed. */
+/** Checks that the inline decoders accept a node's response, and never disagree with the general ones if it is cut or
+ *  one byte is changed. */
 static void check_usual_response(uint8_t *frame, const uint8_t *end)
 {
     struct arena arena;
@@ -356,8 +378,12 @@ static void inline_decoders_agree_with_general_ones(void **state)
     for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
         const uint64_t version = UINT64_C(1) << 10 * i;
         le64_put(number, i % 2 ? version : -version);
-        check_usual_response(frame, wire_put_get_response(frame, id, 3, &(struct wire_dict_entry){WIRE_VALUE_TEXT, lengths[i], data, version, i % 2 * 999}));
-        check_usual_response(frame, wire_put_get_response(frame, id, 3, &(struct wire_dict_entry){WIRE_VALUE_INTEGER, 8, number, version, 0}));
+        check_usual_response(frame, wire_put_get_response(frame, id, 3,
+                                                          &(struct wire_dict_entry){WIRE_VALUE_TEXT, lengths[i], data,
+                                                                                    version, i % 2 * 999}));
+        check_usual_response(
+            frame,
+            wire_put_get_response(frame, id, 3, &(struct wire_dict_entry){WIRE_VALUE_INTEGER, 8, number, version, 0}));
         wire_put_key_record(record, i % 2, version, WIRE_VALUE_INTEGER, i % 3 ? number : NULL);
         check_usual_response(frame, wire_put_step_response(frame, id, 3, record));
         wire_put_append_record(record, version);
@@ -369,7 +395,10 @@ static void numbers_of_any_width_match(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < 3 * 64; i++) {
-        const uint64_t bit = UINT64_C(1) << i / 3, number = i % 3 == 0 ? bit : i % 3 == 1 ? bit - 1 : bit | (UINT64_C(0x9e3779b97f4a7c15) & (bit - 1));
+        const uint64_t bit = UINT64_C(1) << i / 3, number = i % 3 == 0 ? bit
+                                                            : i % 3 == 1
+                                                                ? bit - 1
+                                                                : bit | (UINT64_C(0x9e3779b97f4a7c15) & (bit - 1));
         struct wire_step step = step_of(WIRE_STEP_REMOVE, 3);
         step.part = (struct wire_part){number, ~number, 1};
         mcomp__v1__request__free_unpacked(encode_step(&step), NULL);
@@ -403,14 +432,16 @@ static void batches_of_any_size_match(void **state)
         const struct wire_value text = {.type = WIRE_VALUE_TEXT, .data = data, .bytes = bytes};
         uint8_t *first = wire_batch_begin(message, &part), *second = wire_batch_put_item(first, data, 3, &text);
         uint8_t *end = wire_batch_put_item(second, data, 1 + bytes % 1024, &number);
-        assert_true((size_t)(second - first) <= WIRE_BATCH_ITEM_OVERHEAD + 3 + bytes && (size_t)(end - second) <= WIRE_BATCH_ITEM_OVERHEAD + 1 + bytes % 1024);
+        assert_true((size_t)(second - first) <= WIRE_BATCH_ITEM_OVERHEAD + 3 + bytes &&
+                    (size_t)(end - second) <= WIRE_BATCH_ITEM_OVERHEAD + 1 + bytes % 1024);
         size_t size = (size_t)(wire_batch_end(end, bytes) - message);
         end = wire_put_batch_header(frame, 7, 1000, MCOMP__V1__REQUEST__OP_DICT_PUT_MANY, size);
         memcpy(end, message, size);
         Mcomp__V1__Request *request = unpack(frame, end + size);
         assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_DICT_PUT_MANY);
         const Mcomp__V1__DictPutMany *batch = request->dict_put_many;
-        assert_true(batch->n_items == 2 && batch->expire_ms == bytes && batch->part->id == part.id && batch->items[1]->value->integer == INT64_MIN);
+        assert_true(batch->n_items == 2 && batch->expire_ms == bytes && batch->part->id == part.id &&
+                    batch->items[1]->value->integer == INT64_MIN);
         assert_bytes(&batch->items[0]->value->text, data, bytes);
         assert_bytes(&batch->items[1]->key, data, 1 + bytes % 1024);
         mcomp__v1__request__free_unpacked(request, NULL);
@@ -420,7 +451,8 @@ static void batches_of_any_size_match(void **state)
 static void batch_results_are_decoded_unless_cut(void **state)
 {
     (void)state;
-    static const uint8_t message[] = {0x0a, 0, 0x10, 5, 0x0a, 7, 0x12, 3, 0x12, 1, 'x', 0x18, 9}; /* a missing key, an unknown field, and "x" with version 9 */
+    /* a missing key, an unknown field, and "x" with version 9 */
+    static const uint8_t message[] = {0x0a, 0, 0x10, 5, 0x0a, 7, 0x12, 3, 0x12, 1, 'x', 0x18, 9};
     for (size_t cut = 0; cut <= 1; cut++) {
         const uint8_t *at = message, *end = message + sizeof message - cut;
         struct wire_dict_result entry;
@@ -444,13 +476,18 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(puts_of_any_size_match),
-        cmocka_unit_test(inline_decoders_agree_with_general_ones), cmocka_unit_test(numbers_of_any_width_match), cmocka_unit_test(headers_of_long_steps_match),
-        cmocka_unit_test(waiting_steps_match), cmocka_unit_test(other_steps_match),
-        cmocka_unit_test(appends_of_any_size_match), cmocka_unit_test(append_responses_match),
+        cmocka_unit_test(inline_decoders_agree_with_general_ones),
+        cmocka_unit_test(numbers_of_any_width_match),
+        cmocka_unit_test(headers_of_long_steps_match),
+        cmocka_unit_test(waiting_steps_match),
+        cmocka_unit_test(other_steps_match),
+        cmocka_unit_test(appends_of_any_size_match),
+        cmocka_unit_test(append_responses_match),
         cmocka_unit_test(gets_of_any_size_match),
         cmocka_unit_test(step_responses_match),
         cmocka_unit_test(results_match),
-        cmocka_unit_test(batches_of_any_size_match), cmocka_unit_test(batch_results_are_decoded_unless_cut),
+        cmocka_unit_test(batches_of_any_size_match),
+        cmocka_unit_test(batch_results_are_decoded_unless_cut),
     };
     return cmocka_run_group_tests_name("wire dict", tests, setup, NULL);
 }

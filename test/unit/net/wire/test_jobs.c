@@ -34,7 +34,8 @@ static void compare_decoders(uint8_t *body, size_t bytes)
     arena_close(&arena);
 }
 
-/** Encodes a request, and checks that the server's decoder and the generated one agree. Returns the step, which is valid until the next call. */
+/** Encodes a request, and checks that the server's decoder and the generated one agree. Returns the step, which is
+ *  valid until the next call. */
 static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms)
 {
     static const struct lane_id lane = {.session = 300, .lane = 2, .generation = 5, .sequence = 1u << 20};
@@ -54,7 +55,8 @@ static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms
     const Mcomp__V1__Step *decoded = request->execute_steps->items->steps[0];
     assert_int_equal(mcomp__v1__step__get_packed_size(decoded), bytes); /* the encoding is canonical */
     assert_int_equal(decoded->step_case, step.kind);
-    assert_true(decoded->part->address == part.address && decoded->part->length == part.length && decoded->part->id == part.id);
+    assert_true(decoded->part->address == part.address && decoded->part->length == part.length &&
+                decoded->part->id == part.id);
     return decoded;
 }
 
@@ -69,11 +71,16 @@ static void puts_match(void **state)
     for (size_t bytes = 0; bytes < sizeof data; bytes += bytes < 200 || (bytes > 16300 && bytes < 16400) ? 1 : 61) {
         uint64_t number = numbers[bytes % COUNT(numbers)];
         const struct wire_value value = {.type = WIRE_VALUE_JSON, .data = data, .bytes = bytes};
-        const Mcomp__V1__JobPut *put = encode((struct wire_job_step){.kind = WIRE_JOB_PUT, .value = value, .delay_ms = number}, 0)->job_put;
+        const Mcomp__V1__JobPut *put =
+            encode((struct wire_job_step){.kind = WIRE_JOB_PUT, .value = value, .delay_ms = number}, 0)->job_put;
         assert_true(put->delay_ms == number && put->value->value_case == MCOMP__V1__VALUE__VALUE_JSON);
         assert_data(put->value->json, bytes);
         assert_true(has_fast_path || bytes > 4000 || number == UINT64_MAX);
-        const struct wire_job_step keyed = {.kind = WIRE_JOB_PUT_UNIQUE, .value = value, .text = data, .text_bytes = 1 + bytes % 256, .delay_ms = 3,
+        const struct wire_job_step keyed = {.kind = WIRE_JOB_PUT_UNIQUE,
+                                            .value = value,
+                                            .text = data,
+                                            .text_bytes = 1 + bytes % 256,
+                                            .delay_ms = 3,
                                             .period_ms = number};
         const Mcomp__V1__JobPutUnique *unique = encode(keyed, 0)->job_put_unique;
         assert_true(unique->delay_ms == 3 && unique->period_ms == number);
@@ -88,21 +95,34 @@ static void other_steps_match(void **state)
     for (size_t i = 0; i < COUNT(numbers); i++) {
         uint64_t number = numbers[i], token = numbers[(i + 2) % COUNT(numbers)];
         uint32_t ms = (uint32_t)number;
-        assert_int_equal(encode((struct wire_job_step){.kind = WIRE_JOB_TAKE, .lease_ms = ms}, (uint32_t)token)->job_take->lease_ms, ms);
+        assert_int_equal(
+            encode((struct wire_job_step){.kind = WIRE_JOB_TAKE, .lease_ms = ms}, (uint32_t)token)->job_take->lease_ms,
+            ms);
         assert_true(has_fast_path);
-        const Mcomp__V1__JobKeep *keep = encode((struct wire_job_step){.kind = WIRE_JOB_KEEP, .number = number, .token = token, .lease_ms = ms}, 0)->job_keep;
+        const Mcomp__V1__JobKeep *keep =
+            encode((struct wire_job_step){.kind = WIRE_JOB_KEEP, .number = number, .token = token, .lease_ms = ms}, 0)
+                ->job_keep;
         assert_true(keep->number == number && keep->token == token && keep->lease_ms == ms);
-        const Mcomp__V1__JobDone *done = encode((struct wire_job_step){.kind = WIRE_JOB_DONE, .number = number, .token = token}, 0)->job_done;
+        const Mcomp__V1__JobDone *done =
+            encode((struct wire_job_step){.kind = WIRE_JOB_DONE, .number = number, .token = token}, 0)->job_done;
         assert_true(done->number == number && done->token == token);
         assert_int_equal(has_fast_path, number != UINT64_MAX && token != UINT64_MAX);
-        const struct wire_job_step failure = {.kind = WIRE_JOB_RETRY, .number = number, .token = token, .delay_ms = i, .refund_attempt = i % 2, .text = data,
+        const struct wire_job_step failure = {.kind = WIRE_JOB_RETRY,
+                                              .number = number,
+                                              .token = token,
+                                              .delay_ms = i,
+                                              .refund_attempt = i % 2,
+                                              .text = data,
                                               .text_bytes = 200 * i};
         const Mcomp__V1__JobRetry *retry = encode(failure, 0)->job_retry;
-        assert_true(retry->number == number && retry->token == token && retry->delay_ms == i && retry->unused == failure.refund_attempt);
+        assert_true(retry->number == number && retry->token == token && retry->delay_ms == i &&
+                    retry->unused == failure.refund_attempt);
         assert_data(retry->error, failure.text_bytes);
-        const Mcomp__V1__JobCancel *cancel = encode((struct wire_job_step){.kind = WIRE_JOB_CANCEL, .number = number}, 0)->job_cancel;
+        const Mcomp__V1__JobCancel *cancel =
+            encode((struct wire_job_step){.kind = WIRE_JOB_CANCEL, .number = number}, 0)->job_cancel;
         assert_true(cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_NUMBER && cancel->number == number);
-        cancel = encode((struct wire_job_step){.kind = WIRE_JOB_CANCEL, .text = data, .text_bytes = 1 + 50 * i}, 0)->job_cancel;
+        cancel = encode((struct wire_job_step){.kind = WIRE_JOB_CANCEL, .text = data, .text_bytes = 1 + 50 * i}, 0)
+                     ->job_cancel;
         assert_int_equal(cancel->job_case, MCOMP__V1__JOB_CANCEL__JOB_KEY);
         assert_data(cancel->key, 1 + 50 * i);
     }
@@ -125,10 +145,12 @@ static struct wire_value take(Mcomp__V1__Value *value, uint64_t number)
     result.jobs = &jobs;
     uint8_t *message = varint_put(expected, mcomp__v1__step_result__get_packed_size(&result));
     size_t bytes = mcomp__v1__step_result__pack(&result, message);
-    wire_same_bytes(record, (size_t)(wire_put_take_record(record, &job) - record), expected, (size_t)(message - expected) + bytes);
+    wire_same_bytes(record, (size_t)(wire_put_take_record(record, &job) - record), expected,
+                    (size_t)(message - expected) + bytes);
     assert_false(wire_decode_job_result(message, bytes - 1, &decoded));
     assert_true(wire_decode_job_result(message, bytes, &decoded) && decoded.job_count == 1 && decoded.job.has_value);
-    assert_true(decoded.job.number == number && decoded.job.token == job.token && decoded.job.attempts == job.attempts && decoded.job.due_ms == job.due_ms);
+    assert_true(decoded.job.number == number && decoded.job.token == job.token &&
+                decoded.job.attempts == job.attempts && decoded.job.due_ms == job.due_ms);
     assert_int_equal(decoded.job.phase, job.phase);
     assert_int_equal(decoded.job.value.type, value->value_case);
     return decoded.job.value;
@@ -156,7 +178,8 @@ static void taken_jobs_match(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(puts_match), cmocka_unit_test(other_steps_match), cmocka_unit_test(taken_jobs_match)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(puts_match), cmocka_unit_test(other_steps_match),
+                                       cmocka_unit_test(taken_jobs_match)};
     for (size_t i = 0; i < sizeof data; i++)
         data[i] = (uint8_t)(i * 7 + i / 256);
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -61,7 +61,8 @@ static void take_requests_are_decoded(void **state)
         assert_int_equal(request.op, WIRE_OP_TAKE);
         assert_int_equal(request.address, edges[i]);
         assert_string_equal(request.full->take->name, take.name);
-        assert_in_range(request.full->take->owner.data, frame, frame + FRAME_BYTES); /* our own decoder does not copy the bytes */
+        /* our own decoder does not copy the bytes */
+        assert_in_range(request.full->take->owner.data, frame, frame + FRAME_BYTES);
         arena_reset(&arena);
     }
 }

@@ -112,6 +112,7 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {TEST(tickets_share_a_wakeup), TEST(old_group_is_closed_by_the_next_ticket),
-                                       TEST(receivers_are_woken_before_the_loop_sleeps), TEST(nothing_is_delayed_without_a_journal)};
+                                       TEST(receivers_are_woken_before_the_loop_sleeps),
+                                       TEST(nothing_is_delayed_without_a_journal)};
     return cmocka_run_group_tests_name("group-commit", tests, NULL, NULL);
 }

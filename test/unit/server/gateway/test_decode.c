@@ -35,7 +35,13 @@ static void assert_refused(const void *message, enum mcomp_status status, const 
 
 static void test_bytes_are_not_copied(void **state UNUSED)
 {
-    static const char encoded[] = "\x0a\x01" "d" "\x12\x03" "a\0b" "\x22\x02\x18\x05" "\x48\x02" "\x40\x00";
+    static const char encoded[] = "\x0a\x01"
+                                  "d"
+                                  "\x12\x03"
+                                  "a\0b"
+                                  "\x22\x02\x18\x05"
+                                  "\x48\x02"
+                                  "\x40\x00";
     const Mcomp__Api__V1__PutRequest *put = DECODE(put_request, encoded);
     assert_non_null(put);
     assert_ptr_equal(put->key.data, encoded + 5);
@@ -47,21 +53,26 @@ static void test_bytes_are_not_copied(void **state UNUSED)
 
 static void test_repetitions_follow_the_rules_of_protobuf(void **state UNUSED)
 {
-    const Mcomp__Api__V1__Operation *merged = DECODE(operation, "\x0a\x02\x18\x07" "\x0a\x02\x20\x09");
+    const Mcomp__Api__V1__Operation *merged = DECODE(operation, "\x0a\x02\x18\x07"
+                                                                "\x0a\x02\x20\x09");
     assert_int_equal(merged->read->offset, 7);
     assert_int_equal(merged->read->length, 9);
-    const Mcomp__Api__V1__Operation *replaced = DECODE(operation, "\x0a\x02\x18\x07" "\x12\x00");
+    const Mcomp__Api__V1__Operation *replaced = DECODE(operation, "\x0a\x02\x18\x07"
+                                                                  "\x12\x00");
     assert_int_equal(replaced->kind_case, MCOMP__API__V1__OPERATION__KIND_WRITE);
     assert_ptr_equal(replaced->write->base.descriptor, &mcomp__api__v1__write_request__descriptor);
     assert_int_equal(replaced->write->offset, 0);
-    const Mcomp__Api__V1__RegionOptions *region = DECODE(region_options, "\x1a\x03\x01\x02\x03" "\x18\x04" "\x1a\x01\x05");
+    const Mcomp__Api__V1__RegionOptions *region = DECODE(region_options, "\x1a\x03\x01\x02\x03"
+                                                                         "\x18\x04"
+                                                                         "\x1a\x01\x05");
     assert_int_equal(region->n_shape, 5);
     assert_memory_equal(region->shape, ((int64_t[]){1, 2, 3, 4, 5}), 5 * sizeof(int64_t));
 }
 
 static void test_unknown_fields_and_values(void **state UNUSED)
 {
-    ASSERT_REFUSED(MCOMP_UNIMPLEMENTED, "field 15 of GetGridRequest: upgrade the servers first", get_grid_request, "\x78\x00");
+    ASSERT_REFUSED(MCOMP_UNIMPLEMENTED, "field 15 of GetGridRequest: upgrade the servers first", get_grid_request,
+                   "\x78\x00");
     ASSERT_REFUSED(MCOMP_UNIMPLEMENTED, "field 15 of Value", batch_request, "\x0a\x06\x2a\x04\x22\x02\x78\x01");
     assert_non_null(DECODE(job, "\x28\x04"));
     ASSERT_REFUSED(MCOMP_UNIMPLEMENTED, "value 99 of Job.state", job, "\x28\x63");
@@ -71,8 +82,10 @@ static void test_numbers(void **state UNUSED)
 {
     ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "ReadRequest.offset must not be negative", read_request, "\x18" MINUS_ONE);
     ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "ReadRequest.length must not be negative", read_request, "\x20" MINUS_ONE);
-    ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "RegionOptions.shape must not be negative", region_options, "\x1a\x0a" MINUS_ONE);
-    ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "ReadRequest.length must be between", read_request, "\x20\x80\x80\x80\x80\x08");
+    ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "RegionOptions.shape must not be negative", region_options,
+                   "\x1a\x0a" MINUS_ONE);
+    ASSERT_REFUSED(MCOMP_INVALID_ARGUMENT, "ReadRequest.length must be between", read_request,
+                   "\x20\x80\x80\x80\x80\x08");
     const Mcomp__Api__V1__FetchAdd *add = DECODE(fetch_add, "\x20" MINUS_ONE);
     assert_true(add->delta == INT64_MIN);
 }
@@ -93,7 +106,9 @@ static void test_malformed_messages(void **state UNUSED)
     ASSERT_REFUSED(MCOMP_INTERNAL, "not a valid", read_request, "\x0a" MINUS_ONE);
     ASSERT_REFUSED(MCOMP_INTERNAL, "not a valid", read_request, "\x08\x01");
     ASSERT_REFUSED(MCOMP_INTERNAL, "not a valid", read_request, "\x1a\x01\x01");
-    ASSERT_REFUSED(MCOMP_INTERNAL, "not a valid", value, "\x21" "1234567");
+    ASSERT_REFUSED(MCOMP_INTERNAL, "not a valid", value,
+                   "\x21"
+                   "1234567");
 }
 
 static void test_limits(void **state UNUSED)
@@ -104,7 +119,8 @@ static void test_limits(void **state UNUSED)
         operations[i] = 0x0a;
     const Mcomp__Api__V1__BatchRequest *batch = decode(descriptor, operations, sizeof operations - 2);
     assert_int_equal(batch->n_operations, DECODE_FIELDS_MAX);
-    assert_refused(decode(descriptor, operations, sizeof operations), MCOMP_RESOURCE_EXHAUSTED, "more than 50000 fields");
+    assert_refused(decode(descriptor, operations, sizeof operations), MCOMP_RESOURCE_EXHAUSTED,
+                   "more than 50000 fields");
     for (size_t limit = 0; limit < 512; limit += 8) {
         arena_limit(&arena, limit);
         assert_refused(decode(descriptor, operations, 200), MCOMP_RESOURCE_EXHAUSTED, "no memory");

@@ -44,8 +44,10 @@ static void timeouts_are_rounded_up_and_capped(void **state UNUSED)
     static const struct {
         const char *text;
         int64_t ms;
-    } cases[] = {{"2H", 7200000}, {"3M", 180000}, {"4S", 4000}, {"5m", 5}, {"1001u", 2}, {"1n", 1}, {"0n", 0}, {"100000000n", 100}, {"99999999H", INT32_MAX},
-                 {"", -1}, {"S", -1}, {"5", -1}, {"5s", -1}, {"-5S", -1}, {"1.5S", -1}, {"1234567890S", -1}};
+    } cases[] = {
+        {"2H", 7200000},     {"3M", 180000},           {"4S", 4000}, {"5m", 5}, {"1001u", 2}, {"1n", 1},  {"0n", 0},
+        {"100000000n", 100}, {"99999999H", INT32_MAX}, {"", -1},     {"S", -1}, {"5", -1},    {"5s", -1}, {"-5S", -1},
+        {"1.5S", -1},        {"1234567890S", -1}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
         assert_int_equal(parse_timeout(cases[i].text), cases[i].ms);
 }
@@ -204,7 +206,8 @@ static void a_burst_of_resets_is_allowed_and_a_flood_is_not(void **state UNUSED)
     }
     peer_exchange();
     assert_int_equal(peer.goaways, 0);
-    TAILQ_FIRST(&peer.server->connections)->resets_paid_ns += UINT64_C(3600000000000); /* as after a flood, however slow this machine is */
+    /* as after a flood, however slow this machine is */
+    TAILQ_FIRST(&peer.server->connections)->resets_paid_ns += UINT64_C(3600000000000);
     peer_call(id, 'w');
     peer_send_u32(NGHTTP2_RST_STREAM, id - 2, NGHTTP2_CANCEL);
     peer_call(id + 2, 'w');

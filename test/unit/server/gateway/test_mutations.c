@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Runs the fuzz target for requests and tokens on seeded mutations of valid inputs, so that every build does some fuzzing. */
+/** Runs the fuzz target for requests and tokens on seeded mutations of valid inputs, so that every build does some
+ *  fuzzing. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,11 +21,32 @@ static const struct {
     const char *data;
     size_t bytes;
 } seeds[] = {
-    SEED("\x0a\x01" "d" "\x12\x01" "k" "\x22\x09\x21" "12345678" "\x28\xe8\x07\x40\x00"),                            /* Put */
-    SEED("\x0a\x0c\x2a\x0a\x0a\x01" "d" "\x12\x01" "k" "\x22\x02\x18\x05" "\x0a\x06\x0a\x04\x10\x08\x20\x08" "\x12\x00"), /* Transact */
-    SEED("\x0a\x01" "r" "\x1a\x0b\x08\x01\x12\x03<f8\x1a\x02\x02\x03"),                                              /* CreateResource */
-    SEED("\x0a\x01" "q" "\x10\x01\x22\x01" "a" "\x22\x02\xc3\xa4"),                                                  /* TakeJob */
-    SEED("\x01\x04" "mail" "\x07\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),                                      /* the contents of a token */
+    SEED("\x0a\x01"
+         "d"
+         "\x12\x01"
+         "k"
+         "\x22\x09\x21"
+         "12345678"
+         "\x28\xe8\x07\x40\x00"), /* Put */
+    /* Transact */
+    SEED("\x0a\x0c\x2a\x0a\x0a\x01"
+         "d"
+         "\x12\x01"
+         "k"
+         "\x22\x02\x18\x05"
+         "\x0a\x06\x0a\x04\x10\x08\x20\x08"
+         "\x12\x00"),
+    SEED("\x0a\x01"
+         "r"
+         "\x1a\x0b\x08\x01\x12\x03<f8\x1a\x02\x02\x03"), /* CreateResource */
+    SEED("\x0a\x01"
+         "q"
+         "\x10\x01\x22\x01"
+         "a"
+         "\x22\x02\xc3\xa4"), /* TakeJob */
+    SEED("\x01\x04"
+         "mail"
+         "\x07\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"), /* the contents of a token */
 };
 
 static void test_mutated_inputs(void **state UNUSED)

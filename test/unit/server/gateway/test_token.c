@@ -9,7 +9,8 @@
 
 #include "server/gateway/token.h"
 
-/* Callers pass tokens between nodes of different versions, so these texts never change. They were computed independently of token.c. */
+/* Callers pass tokens between nodes of different versions, so these texts never change. They were computed
+ * independently of token.c. */
 static const struct {
     struct token token;
     const char *text;
@@ -74,11 +75,11 @@ static void test_changed_text_is_refused(void **state UNUSED)
 static void test_forgeries_with_valid_checksums_are_refused(void **state UNUSED)
 {
     static const char *const forged[] = {
-        "AQNhAGKGmtwc", /* a NUL in the name */
+        "AQNhAGKGmtwc",           /* a NUL in the name */
         "AQFhAQIDBAUGBwgJCFNPhA", /* nine numbers */
-        "AQVhYv-Jfr0", /* a name beyond the end */
-        "AQFhgAj1qyE", /* an incomplete number */
-        "AVLQFqA", /* only a kind */
+        "AQVhYv-Jfr0",            /* a name beyond the end */
+        "AQFhgAj1qyE",            /* an incomplete number */
+        "AVLQFqA",                /* only a kind */
     };
     struct token parsed;
     char long_text[2 * TOKEN_TEXT_BYTES] = "";

@@ -54,7 +54,9 @@ static void wake_cb(struct receiver *receiver, bool spins UNUSED)
         atomic_store(&receiver->stored, end);
 }
 
-static void confirmed_cb(void *arg UNUSED) {}
+static void confirmed_cb(void *arg UNUSED)
+{
+}
 
 static void recorded_cb(void *arg UNUSED)
 {
@@ -74,7 +76,9 @@ static int setup(void **state UNUSED)
     struct segment *segment = env.fixture->segment;
     for (uint64_t offset = 0; offset < SLICES * SLICE_BYTES; offset += STRIPE_BYTES)
         DONE(segment_write(segment, 0, offset, 4, "data", true));
-    if (feed_open(&env.feed, &(struct feed_options){.config = &env.config, .segment = segment, .confirmed = confirmed_cb}, &err) != MCOMP_OK)
+    if (feed_open(&env.feed,
+                  &(struct feed_options){.config = &env.config, .segment = segment, .confirmed = confirmed_cb},
+                  &err) != MCOMP_OK)
         return -1;
     feed_add_receiver(env.feed, &env.journal);
     (void)feed_subscribe(env.feed, &env.journal, true);

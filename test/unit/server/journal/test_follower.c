@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A follower's journal, fed with the records of a scripted primary. Wherever the power fails, it must replay to a state that the node really had. */
+/** A follower's journal, fed with the records of a scripted primary. Wherever the power fails, it must replay to a
+ *  state that the node really had. */
 #include <errno.h>
 #include <semaphore.h>
 #include <stdio.h>
@@ -28,9 +29,9 @@
 #define TIMEOUT_NS UINT64_C(240000000000)
 #define LONG_BYTES (150u << 10) /* a transaction of this size is stored in the overflow area */
 
-#define CHECK(call) \
-    do { \
-        if ((call) != MCOMP_OK) \
+#define CHECK(call)                                   \
+    do {                                              \
+        if ((call) != MCOMP_OK)                       \
             fail_msg("%s: %s", #call, env->err.text); \
     } while (0)
 
@@ -44,11 +45,11 @@ struct env {
     char directory[64];
     sem_t changed;
     struct err err;
-    uint64_t sent;                  /* the primary's records before this position were delivered or dropped */
+    uint64_t sent; /* the primary's records before this position were delivered or dropped */
     bool is_linked;
     bool differs[STRIPES];
-    uint8_t image[FIXTURE_BYTES];   /* result of the last replay() */
-    uint8_t old[FIXTURE_BYTES];     /* what the journal gave before the resync */
+    uint8_t image[FIXTURE_BYTES]; /* result of the last replay() */
+    uint8_t old[FIXTURE_BYTES];   /* what the journal gave before the resync */
 };
 
 static struct changes_ring ring;
@@ -162,7 +163,8 @@ static void shake_hands(struct env *env, uint64_t start_lsn)
     start.start_lsn = start_lsn;
     message.reign = EPOCH;
     message.journal = &start;
-    CHECK(backup_journal_connect(&env->journal, &message, true, &env->err)); /* as the backup, so that earlier disk errors do not count */
+    /* as the backup, so that earlier disk errors do not count */
+    CHECK(backup_journal_connect(&env->journal, &message, true, &env->err));
 }
 
 static void connect_anew(struct env *env)
@@ -259,7 +261,8 @@ static bool replay(struct env *env)
     struct journal *file;
     struct journal_block block;
     memset(env->image, 0, sizeof env->image);
-    if (journal_open_at_time(&file, env->directory, journal_name(name, env->config.grid, 1 | JOURNAL_SECOND), UINT64_MAX, &env->err) == MCOMP_NOT_FOUND)
+    if (journal_open_at_time(&file, env->directory, journal_name(name, env->config.grid, 1 | JOURNAL_SECOND),
+                             UINT64_MAX, &env->err) == MCOMP_NOT_FOUND)
         return false;
     assert_non_null(file);
     for (bool end = false; !end;) {
@@ -294,7 +297,8 @@ static int setup(void **state)
     if (fixture_setup_open((void **)&env->fixture) != 0 || !mkdtemp(env->directory))
         return -1;
     struct config *config = &env->config;
-    *config = (struct config){.nodes = 3, .copies = 2, .segment_size = FIXTURE_BYTES, .server.max_message = FIXTURE_REDO_BYTES};
+    *config = (struct config){
+        .nodes = 3, .copies = 2, .segment_size = FIXTURE_BYTES, .server.max_message = FIXTURE_REDO_BYTES};
     config->journal.mode = CONFIG_JOURNAL_ALWAYS;
     config->journal.bytes = 2 * feed_capacity(config) + 3 * FIXTURE_BYTES + SPARE_BYTES;
     snprintf(config->grid, sizeof config->grid, "%s", env->fixture->grid);
@@ -312,7 +316,8 @@ static int setup(void **state)
     env->options.second = env->options.copies = env->options.follow = env->options.journal = true;
     env->options.record_bytes = changes_record_max(FIXTURE_REDO_BYTES);
     sem_init(&env->changed, 0, 0);
-    env->journal = (struct backup_journal){.config = config, .state = &env->state, .ring = &ring, .changed = changed_cb, .arg = &env->changed};
+    env->journal = (struct backup_journal){
+        .config = config, .state = &env->state, .ring = &ring, .changed = changed_cb, .arg = &env->changed};
     write_word(env, 0, 1);
     write_word(env, 1, 2);
     start_follower(env, false);
@@ -328,7 +333,8 @@ static int teardown(void **state)
     stop_follower(env);
     bool failed = segment_remove(fixture->grid, 1 | SEGMENT_SECOND, &env->err) != MCOMP_OK;
     failed |= node_journal_remove(&env->config, 1 | JOURNAL_SECOND, &env->err) != MCOMP_OK;
-    failed |= state_file_remove(env->directory, fixture->grid, 1 | STATE_FILE_SECOND, &env->err) != MCOMP_OK || rmdir(env->directory) != 0;
+    failed |= state_file_remove(env->directory, fixture->grid, 1 | STATE_FILE_SECOND, &env->err) != MCOMP_OK ||
+              rmdir(env->directory) != 0;
     sem_destroy(&env->changed);
     free(env);
     return failed | fixture_teardown((void **)&fixture);
@@ -360,7 +366,8 @@ static void old_data_stays_replayable_until_the_resync_ends(void **state)
     assert_true(replays_to(env, env->old));
     assert_int_equal(journal_writer_get_stamp(env->journal.node.writer).lsn, stamp.lsn);
     Mcomp__Copies__V1__JournalReport report;
-    assert_int_equal(backup_journal_report(&env->journal, env->sent, false, &report)->synced, env->sent); /* else a long resync would fill the ring */
+    /* else a long resync would fill the ring */
+    assert_int_equal(backup_journal_report(&env->journal, env->sent, false, &report)->synced, env->sent);
 
     stop_follower(env);
     start_follower(env, false);
@@ -429,13 +436,15 @@ static uint64_t base_position(struct env *env)
 {
     char name[JOURNAL_NAME_BYTES];
     struct journal *file;
-    CHECK(journal_open_at_time(&file, env->directory, journal_name(name, env->config.grid, 1 | JOURNAL_SECOND), UINT64_MAX, &env->err));
+    CHECK(journal_open_at_time(&file, env->directory, journal_name(name, env->config.grid, 1 | JOURNAL_SECOND),
+                               UINT64_MAX, &env->err));
     uint64_t position = journal_get_info(file)->base.position;
     journal_close(file);
     return position;
 }
 
-/** Interrupts a checkpoint after stripe 0 by a switch of roles, and resumes it at `stripe`. Returns true if the follower has used it. */
+/** Interrupts a checkpoint after stripe 0 by a switch of roles, and resumes it at `stripe`. Returns true if the
+ *  follower has used it. */
 static bool resume_after_switch(struct env *env, uint32_t stripe)
 {
     uint64_t before = base_position(env);
@@ -521,7 +530,8 @@ static void journal_always_replays_to_a_state_of_the_node(void **state)
     uint64_t random = 42;
     uint32_t checkpoint = 0, resynced = RESYNC_STEPS;
     bool is_incremental = false;
-    static uint8_t synced[FIXTURE_BYTES]; /* a block whose sync has failed is replayed only until the next one overwrites it */
+    /* a block whose sync has failed is replayed only until the next one overwrites it */
+    static uint8_t synced[FIXTURE_BYTES];
     for (uint32_t round = fixture_rounds(1000); round > 0; round--) {
         uint64_t choice = fixture_random(&random) % 24;
         if (choice == 0) {
@@ -543,7 +553,8 @@ static void journal_always_replays_to_a_state_of_the_node(void **state)
         if (resynced == RESYNC_STEPS)
             assert_in_sync(env);
         else if (status_of(env).has_checkpoint)
-            assert_true(is_incremental ? replays_to(env, env->old) || replays_to(env, synced) : replays_to(env, env->primary->bytes));
+            assert_true(is_incremental ? replays_to(env, env->old) || replays_to(env, synced)
+                                       : replays_to(env, env->primary->bytes));
     }
 }
 

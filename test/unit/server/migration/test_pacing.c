@@ -36,7 +36,8 @@ static bool pauses_after(uint64_t requests)
 
 static void queue_demand(enum space_need need)
 {
-    assert_int_equal(migration_demand_space(pacer.shared, &(struct space_demand){.id = 1, .need = need}, 0, NULL), SPACE_PENDING);
+    assert_int_equal(migration_demand_space(pacer.shared, &(struct space_demand){.id = 1, .need = need}, 0, NULL),
+                     SPACE_PENDING);
 }
 
 static void take_demand(void)

@@ -57,7 +57,8 @@ static void timers_are_tracked_independently(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(punctual_timer_has_no_delay), cmocka_unit_test(worst_delay_is_reported_for_ten_seconds),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(punctual_timer_has_no_delay),
+                                       cmocka_unit_test(worst_delay_is_reported_for_ten_seconds),
                                        cmocka_unit_test(timers_are_tracked_independently)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,8 @@
 
 #define SECOND UINT64_C(1000000000)
 
-static void assert_traffic(const struct traffic *traffic, uint64_t reads, uint64_t read_bytes, uint64_t writes, uint64_t written_bytes, uint64_t others)
+static void assert_traffic(const struct traffic *traffic, uint64_t reads, uint64_t read_bytes, uint64_t writes,
+                           uint64_t written_bytes, uint64_t others)
 {
     const uint64_t expected[TRAFFIC_KINDS] = {reads, read_bytes, writes, written_bytes, others};
     for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
@@ -24,10 +25,10 @@ static void requests_are_counted_by_kind(void **state)
     (void)state;
     struct traffic traffic = {0};
     struct wire_txn txn = {.item_count = 4, .of_kind = {1, 1, 1, 1}, .length = {100, 20, 3, 8}},
-                    reads_only = {.item_count = 2, .of_kind = {1, 1}, .length = {100, 20}},
-                    nothing = {.item_count = 0};
-    const struct wire_request read = {.op = WIRE_OP_READ}, swap = {.op = WIRE_OP_COMPARE_AND_SWAP}, map = {.op = WIRE_OP_MAP},
-                              changing = {.op = WIRE_OP_EXECUTE, .txn = &txn}, reading = {.op = WIRE_OP_MULTI, .txn = &reads_only},
+                    reads_only = {.item_count = 2, .of_kind = {1, 1}, .length = {100, 20}}, nothing = {.item_count = 0};
+    const struct wire_request read = {.op = WIRE_OP_READ}, swap = {.op = WIRE_OP_COMPARE_AND_SWAP},
+                              map = {.op = WIRE_OP_MAP}, changing = {.op = WIRE_OP_EXECUTE, .txn = &txn},
+                              reading = {.op = WIRE_OP_MULTI, .txn = &reads_only},
                               deciding = {.op = WIRE_OP_DECIDE, .txn = &nothing};
     traffic_count_request(&traffic, &read, true, 10);
     assert_traffic(&traffic, 1, 10, 0, 0, 0);
@@ -132,7 +133,8 @@ static void user_totals_persist_and_are_bounded(void **state)
         connected_users_add(&user, &(struct oplog_client){.who = connected_users_assign_number(&who)});
         traffic_count(&user.traffic, TRAFFIC_READS, 1, 10);
         connected_users_remove(&user);
-        connected_users_add_traffic(&user, &(struct traffic){{1, 10}}); /* a worker finishes after the connection has closed */
+        /* a worker finishes after the connection has closed */
+        connected_users_add_traffic(&user, &(struct traffic){{1, 10}});
     }
     size_t count = connected_users_get_totals(sums);
     assert_int_equal(count, USERS_COUNTED_MAX + 2);
@@ -152,8 +154,8 @@ static void user_totals_persist_and_are_bounded(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(requests_are_counted_by_kind),      cmocka_unit_test(rate_covers_the_last_seconds),
-        cmocka_unit_test(connections_are_listed_in_order), cmocka_unit_test(client_strings_are_sanitized),
+        cmocka_unit_test(requests_are_counted_by_kind),        cmocka_unit_test(rate_covers_the_last_seconds),
+        cmocka_unit_test(connections_are_listed_in_order),     cmocka_unit_test(client_strings_are_sanitized),
         cmocka_unit_test(user_totals_persist_and_are_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which local snapshot a recovery picks: the target of a rollback, even as a copy, and never one that an intact snapshot has superseded. */
+/** Which local snapshot a recovery picks: the target of a rollback, even as a copy, and never one that an intact
+ *  snapshot has superseded. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -74,7 +75,8 @@ static void rollback_target_is_recognized_by_its_copy(void **state)
     copy(path_in(directory, target), copies, target);
     copy(path_in(directory, newer), copies, newer);
     uint64_t chosen = identity_of(path_in(directory, target));
-    assert_int_not_equal(identity_of(path_in(copies, target)), chosen); /* the copy has its chunks in a different order */
+    /* the copy has its chunks in a different order */
+    assert_int_not_equal(identity_of(path_in(copies, target)), chosen);
 
     struct rollback back = {.file = chosen, .round = FIXTURE_ROUND + 1};
     snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", copies);
@@ -114,7 +116,8 @@ static void a_snapshot_that_is_too_large_hides_older_ones_unless_it_was_abandone
     local_snapshots_find(&config, &bad, &(struct rollback){0}, &found);
     assert_int_equal(found.round, 0);
     assert_non_null(strstr(found.problem, "does not fit"));
-    local_snapshots_find(&config, &bad, &(struct rollback){identity_of(path_in(*state, older)), FIXTURE_ROUND + 1}, &found);
+    local_snapshots_find(&config, &bad, &(struct rollback){identity_of(path_in(*state, older)), FIXTURE_ROUND + 1},
+                         &found);
     assert_int_equal(found.round, FIXTURE_ROUND);
     array_free(&array);
 }
@@ -123,7 +126,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(rollback_target_is_recognized_by_its_copy, folder_begin, folder_end),
-        cmocka_unit_test_setup_teardown(a_snapshot_that_is_too_large_hides_older_ones_unless_it_was_abandoned, folder_begin, folder_end),
+        cmocka_unit_test_setup_teardown(a_snapshot_that_is_too_large_hides_older_ones_unless_it_was_abandoned,
+                                        folder_begin, folder_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Seeded simulation of grids whose nodes lose their memory, crash and restart at any step of a recovery. Each node polls the others one by one, so it
- *  may decide on stale information. Servers follow the rules in docs/reference/protocol.md, "Restoring". In some runs the nodes start unchanged since the
- *  newest snapshot, and are written to occasionally.
+/** Seeded simulation of grids whose nodes lose their memory, crash and restart at any step of a recovery. Each node
+ *  polls the others one by one, so it may decide on stale information. Servers follow the rules in
+ *  docs/reference/protocol.md, "Restoring". In some runs the nodes start unchanged since the newest snapshot, and are
+ *  written to occasionally.
  *
- *  Invariants at each step: all served data has the same version; recovery never modifies served data; zeros are served only if no snapshot exists; and
- *  if a node is restored while others serve, their first write is later than its loss.
+ *  Invariants at each step: all served data has the same version; recovery never modifies served data; zeros are served
+ *  only if no snapshot exists; and if a node is restored while others serve, their first write is later than its loss.
  *
- *  Once the faults stop, the grid must end up serving, unless an operator has to decide. MCOMP_SEED=N runs one seed and traces each step. */
+ *  Once the faults stop, the grid must end up serving, unless an operator has to decide. MCOMP_SEED=N runs one seed and
+ *  traces each step. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,17 +25,17 @@
 #define SEEDS 30000u
 #define NODES 4u
 #define FILES 3u
-#define FAULTS 6u        /* maximum number of faults per run */
-#define STEPS 400u       /* steps with faults */
+#define FAULTS 6u         /* maximum number of faults per run */
+#define STEPS 400u        /* steps with faults */
 #define QUIET_STEPS 3000u /* steps without faults */
-#define LIVE 1u          /* version of the data that was served before any loss */
+#define LIVE 1u           /* version of the data that was served before any loss */
 #define ZEROS 2u
-#define FIRST_ROUND 10u  /* versions from here on are snapshot rounds */
+#define FIRST_ROUND 10u /* versions from here on are snapshot rounds */
 
 /** State of a node's recovery thread. */
 struct recovery_thread {
     enum { POLLING, FINDING, BEGINNING, CHECKING, STORING, COMPLETING, SERVING } phase;
-    bool is_partial;     /* other nodes are serving: restore just those in `only`, provided that the rest are unchanged */
+    bool is_partial; /* other nodes are serving: restore just those in `only`, provided that the rest are unchanged */
     bool only[NODES];
     uint32_t at; /* index of the node being processed */
     uint64_t id;
@@ -46,12 +48,12 @@ struct node {
     bool lost;
     enum decide_data_state bytes;
     uint64_t restore_id;
-    uint32_t version;           /* version of the node's data, if it is consistent */
-    uint32_t unchanged_since;  /* round of the snapshot with identical data, or 0 */
+    uint32_t version;               /* version of the node's data, if it is consistent */
+    uint32_t unchanged_since;       /* round of the snapshot with identical data, or 0 */
     uint32_t lost_step, write_step; /* steps of the last memory loss and of the first write since the snapshot, or 0 */
-    uint64_t session;          /* ID of the restore in progress on this server, or 0 */
-    uint32_t client;           /* node whose thread owns the session, or NODES if it has disconnected */
-    uint32_t rounds[FILES];    /* snapshots on the node's disk; 0 is an empty slot */
+    uint64_t session;               /* ID of the restore in progress on this server, or 0 */
+    uint32_t client;                /* node whose thread owns the session, or NODES if it has disconnected */
+    uint32_t rounds[FILES];         /* snapshots on the node's disk; 0 is an empty slot */
     bool damaged[FILES], found_damaged[FILES];
     struct recovery_thread driver;
 };
@@ -61,7 +63,7 @@ struct grid {
     uint32_t count;
     uint64_t random, ids;
     uint32_t step;
-    uint32_t initial_round;  /* round of the newest snapshot if all nodes matched it initially, or 0 */
+    uint32_t initial_round; /* round of the newest snapshot if all nodes matched it initially, or 0 */
     bool written;
     bool verbose;
 };
@@ -132,7 +134,8 @@ static bool serve(struct node *node, uint64_t id)
     return true;
 }
 
-/** Checks a node that recovered while others were serving: their first write since the snapshot must be later than its loss. */
+/** Checks a node that recovered while others were serving: their first write since the snapshot must be later than its
+ *  loss. */
 static void check_partial_restore(const struct grid *grid, const struct node *node, const bool *only)
 {
     for (uint32_t i = 0; i < grid->count; i++)
@@ -154,7 +157,8 @@ static uint32_t newest_snapshot(const struct node *node, bool *problem)
     return found;
 }
 
-/** If the serving nodes are unchanged since the newest snapshot, tells the node that holds it to restore the lost ones. */
+/** If the serving nodes are unchanged since the newest snapshot, tells the node that holds it to restore the lost
+ *  ones. */
 static void request_partial_restore(struct grid *grid, const struct decide_node *seen)
 {
     uint32_t holder;
@@ -164,7 +168,8 @@ static void request_partial_restore(struct grid *grid, const struct decide_node 
     struct node *node = &grid->nodes[holder];
     if (!node->up || node->driver.phase != POLLING || newest_snapshot(node, &problem) != seen[holder].snapshot_round)
         return;
-    node->driver = (struct recovery_thread){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].snapshot_round};
+    node->driver = (struct recovery_thread){
+        .phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].snapshot_round};
     TRACE(grid, "node %u: to bring %u, as restore %u\n", holder, node->driver.version, (unsigned)node->driver.id);
 }
 
@@ -173,13 +178,14 @@ static void poll_next_node(struct grid *grid, uint32_t self)
     struct recovery_thread *driver = &grid->nodes[self].driver;
     const struct node *node = &grid->nodes[driver->at];
     bool problem = false;
-    driver->seen[driver->at] = (struct decide_node){.answered = node->up,
-                                                    .lost = node->lost,
-                                                    .restoring = node->session && node->client != NODES,
-                                                    .data_state = node->bytes,
-                                                    .restore_id = node->restore_id,
-                                                    .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0,
-                                                    .snapshot_round = newest_snapshot(node, &problem)};
+    driver->seen[driver->at] =
+        (struct decide_node){.answered = node->up,
+                             .lost = node->lost,
+                             .restoring = node->session && node->client != NODES,
+                             .data_state = node->bytes,
+                             .restore_id = node->restore_id,
+                             .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0,
+                             .snapshot_round = newest_snapshot(node, &problem)};
     driver->seen[driver->at].has_snapshot_problem = problem;
     if (++driver->at < grid->count)
         return;
@@ -193,9 +199,12 @@ static void poll_next_node(struct grid *grid, uint32_t self)
         *driver = (struct recovery_thread){.phase = SERVING, .id = id};
     if (decision.step == DECIDE_RESTORE || decision.step == DECIDE_START_EMPTY)
         *driver = (struct recovery_thread){
-            .phase = BEGINNING, .id = ++grid->ids, .version = decision.step == DECIDE_START_EMPTY ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
+            .phase = BEGINNING,
+            .id = ++grid->ids,
+            .version = decision.step == DECIDE_START_EMPTY ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
     if (driver->phase != POLLING)
-        TRACE(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id, driver->version);
+        TRACE(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id,
+              driver->version);
 }
 
 /** Returns true if the snapshot being restored turns out to be damaged, and records that. */
@@ -212,9 +221,9 @@ static bool is_damaged(struct grid *grid, uint32_t self)
 static bool is_unchanged(const struct node *node, uint32_t version)
 {
     const struct decide_node reported = {.answered = node->up,
-                                     .restoring = node->session && node->client != NODES,
-                                     .data_state = node->bytes,
-                                     .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0};
+                                         .restoring = node->session && node->client != NODES,
+                                         .data_state = node->bytes,
+                                         .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0};
     return decide_node_is_unchanged(&reported, version);
 }
 
@@ -260,7 +269,8 @@ static void step_driver(struct grid *grid, uint32_t self)
     }
     bool ok = run_restore_step(grid, self);
     if (!ok || (driver->at == grid->count - 1 && driver->phase == SERVING)) {
-        TRACE(grid, "node %u: %s in phase %d at node %u\n", self, ok ? "done" : "refused", (int)driver->phase, driver->at);
+        TRACE(grid, "node %u: %s in phase %d at node %u\n", self, ok ? "done" : "refused", (int)driver->phase,
+              driver->at);
         restart_driver(grid, self);
     } else if (++driver->at == grid->count) {
         driver->at = 0;
@@ -285,7 +295,8 @@ static void inject_fault(struct grid *grid)
         node->unchanged_since = 0;
         node->lost_step = grid->step;
     }
-    TRACE(grid, "node %u: %s, %s\n", i, lose ? "lost its memory" : "its server was killed", node->up ? "is back" : "is down");
+    TRACE(grid, "node %u: %s, %s\n", i, lose ? "lost its memory" : "its server was killed",
+          node->up ? "is back" : "is down");
 }
 
 static void write_to(struct grid *grid, uint32_t i)
@@ -326,11 +337,13 @@ static void check_end(const struct grid *grid)
         snapshots += problem;
     }
     assert_true(serving > 0 || (!usable && snapshots)); /* the grid serves, unless all snapshots are damaged */
-    assert_true(serving == grid->count || part > 0 || grid->written); /* only an operator's decision may be outstanding */
+    /* only an operator's decision may be outstanding */
+    assert_true(serving == grid->count || part > 0 || grid->written);
     for (uint32_t i = 0; i < grid->count && grid->initial_round && !grid->written; i++)
         for (uint32_t f = 0; f < FILES; f++)
             /* an unchanged grid needs no operator */
-            assert_true(serving == grid->count || grid->nodes[i].rounds[f] != grid->initial_round || grid->nodes[i].damaged[f]);
+            assert_true(serving == grid->count || grid->nodes[i].rounds[f] != grid->initial_round ||
+                        grid->nodes[i].damaged[f]);
 }
 
 /** Starts all nodes with the data of the newest snapshot. */
@@ -338,7 +351,8 @@ static void start_unchanged(struct grid *grid)
 {
     for (uint32_t i = 0; i < grid->count; i++)
         for (uint32_t f = 0; f < FILES; f++)
-            grid->initial_round = grid->nodes[i].rounds[f] > grid->initial_round ? grid->nodes[i].rounds[f] : grid->initial_round;
+            grid->initial_round =
+                grid->nodes[i].rounds[f] > grid->initial_round ? grid->nodes[i].rounds[f] : grid->initial_round;
     for (uint32_t i = 0; i < grid->count && grid->initial_round; i++)
         grid->nodes[i].version = grid->nodes[i].unchanged_since = grid->initial_round;
 }
@@ -350,7 +364,8 @@ static void simulate(uint64_t number, bool verbose)
     bool all_at_once = random_below(&grid, 2), saved = random_below(&grid, 4);
     for (uint32_t i = 0; i < grid.count; i++) {
         struct node *node = &grid.nodes[i];
-        *node = (struct node){.up = true, .version = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PARTIAL : DECIDE_SERVED};
+        *node = (struct node){
+            .up = true, .version = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PARTIAL : DECIDE_SERVED};
         for (uint32_t f = 0; f < FILES && saved; f++) {
             node->rounds[f] = random_below(&grid, 2) ? FIRST_ROUND + 2 * f + random_below(&grid, 2) : 0;
             node->damaged[f] = random_below(&grid, 4) == 0;

@@ -32,7 +32,8 @@ static void open_all(struct fixture *fixture)
     struct segment_options options = {
         .grid = fixture->grid, .nodes = 1, .size = PAGES * PAGE_BYTES, .writers = WRITERS, .redo_bytes = PAGE_BYTES};
     struct err err;
-    if (segment_open(&fixture->segment, &options, &err) != MCOMP_OK || restore_gate_open(&fixture->gate, fixture->segment, WRITERS, &err) != MCOMP_OK)
+    if (segment_open(&fixture->segment, &options, &err) != MCOMP_OK ||
+        restore_gate_open(&fixture->gate, fixture->segment, WRITERS, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
 }
 
@@ -161,7 +162,8 @@ static void serving_node_rejects_restore_for_lost_nodes(void **state)
     requested.id = 6;
     restore_gate_unclaim(fixture->gate, &fixture->claim);
     restore_gate_claim(fixture->gate, &fixture->claim, 6);
-    assert_int_equal(restore_gate_begin(fixture->gate, &requested, true, &err), MCOMP_OK); /* the node's data is incomplete now */
+    /* the node's data is incomplete now */
+    assert_int_equal(restore_gate_begin(fixture->gate, &requested, true, &err), MCOMP_OK);
     assert_int_equal(store(fixture, 6, 0, PAGES), MCOMP_OK);
     assert_int_equal(restore_gate_complete(fixture->gate, 6, &err), MCOMP_OK);
     assert_int_equal(serve(fixture, 6), MCOMP_OK);

@@ -16,8 +16,10 @@
 
 #include "server/recovery/state_file.h"
 
-static const struct state_file written = {.rollback = {3, 0x100}, .snapshots = 1, .segment_id = 0x0123456789abcdefu, .start = {{UINT64_MAX, 7},
-                                                                                                                               {1, UINT64_MAX}}};
+static const struct state_file written = {.rollback = {3, 0x100},
+                                          .snapshots = 1,
+                                          .segment_id = 0x0123456789abcdefu,
+                                          .start = {{UINT64_MAX, 7}, {1, UINT64_MAX}}};
 
 static int setup(void **state)
 {

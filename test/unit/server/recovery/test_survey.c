@@ -8,8 +8,10 @@
 /** The fake server acts like release 0.1: it rejects Recover but responds to StatusQuery. */
 static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **state)
 {
-    const struct fake_step steps[] = {{.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED}, {.action = FAKE_ANSWER},
-                                      {.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED}, {.action = FAKE_ANSWER}};
+    const struct fake_step steps[] = {{.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED},
+                                      {.action = FAKE_ANSWER},
+                                      {.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED},
+                                      {.action = FAKE_ANSWER}};
     const _Atomic bool stop = false;
     struct fake_grid fake;
     struct mcomp *grid;
@@ -25,7 +27,8 @@ static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **sta
     survey_query_all(&survey, false, &stop);
     assert_true(survey.nodes[0].answered && !survey.nodes[0].has_snapshot_problem);
     survey_query_all(&survey, true, &stop);
-    assert_true(survey.nodes[0].answered && survey.nodes[0].has_snapshot_problem); /* an old server may have snapshots that it cannot report */
+    /* an old server may have snapshots that it cannot report */
+    assert_true(survey.nodes[0].answered && survey.nodes[0].has_snapshot_problem);
     struct fake_seen quick = fake_server_seen(fake.servers[0], 0), scan = fake_server_seen(fake.servers[0], 2);
     assert_int_equal(quick.op, WIRE_OP_RECOVER);
     assert_int_equal(scan.op, WIRE_OP_RECOVER);
@@ -39,8 +42,10 @@ static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **sta
 /** A process reaches itself at its listen address, and the other process at the configured address. */
 static void both_processes_of_a_node_are_addressed(void **state)
 {
-    struct config_node node = {.address = {"192.0.2.1", 7100, "192.0.2.1:7100"}, .second_address = {"192.0.2.2", 7110, "192.0.2.2:7110"}};
-    const struct config config = {.grid = "fake", .segment_size = 1 << 20, .nodes = 1, .node = &node, .copies = 2, .server.max_message = 1 << 20};
+    struct config_node node = {.address = {"192.0.2.1", 7100, "192.0.2.1:7100"},
+                               .second_address = {"192.0.2.2", 7110, "192.0.2.2:7110"}};
+    const struct config config = {
+        .grid = "fake", .segment_size = 1 << 20, .nodes = 1, .node = &node, .copies = 2, .server.max_message = 1 << 20};
     const struct config_endpoint listen_at = {"0.0.0.0", 7200, "0.0.0.0:7200"};
     struct mcomp *grid;
     struct mcomp_error error;

@@ -41,7 +41,8 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
         atomic_fetch_add(&peer->resyncs, 1);
     }
     if (records->records.len > 0)
-        MC_ASSERT(segment_apply(peer->copy, records->reign, records->first, records->records.data, records->records.len, &err) == MCOMP_OK);
+        MC_ASSERT(segment_apply(peer->copy, records->reign, records->first, records->records.data, records->records.len,
+                                &err) == MCOMP_OK);
     result.applied = segment_applied_position(peer->copy, &reign);
     result.follows = reign == records->reign;
     result.applied = result.follows ? result.applied : 0;

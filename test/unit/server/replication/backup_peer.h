@@ -14,21 +14,21 @@
 #include "storage/segment/segment.h"
 
 struct peer {
-    struct segment *copy;     /* borrowed; only the thread uses it while running */
-    int listener;             /* bound socket; listens once the thread is started */
+    struct segment *copy; /* borrowed; only the thread uses it while running */
+    int listener;         /* bound socket; listens once the thread is started */
     uint16_t port;
     pthread_t thread;
     bool running;
     struct ev_loop *loop;
     ev_io accepting;
     ev_timer watch;
-    struct stream stream;     /* the latest connection */
-    _Atomic bool paused;      /* if true, the thread blocks on each message until `resume` is posted */
+    struct stream stream;         /* the latest connection */
+    _Atomic bool paused;          /* if true, the thread blocks on each message until `resume` is posted */
     _Atomic bool pause_on_resync; /* like `paused`, but only for the message that starts a resync */
     sem_t resume;
     _Atomic uint32_t stalls;    /* number of messages on which the thread has blocked */
-    _Atomic bool disconnect;         /* set to close the connection once */
-    _Atomic bool out_of_memory;        /* if true, the handshake succeeds but records are rejected */
+    _Atomic bool disconnect;    /* set to close the connection once */
+    _Atomic bool out_of_memory; /* if true, the handshake succeeds but records are rejected */
     bool rejecting;             /* records were rejected on this connection, so later ones would leave a gap */
     _Atomic bool saw_no_epoch;  /* a primary connected before it had an epoch */
     _Atomic bool stop;

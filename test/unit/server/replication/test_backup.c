@@ -37,13 +37,16 @@ static void set_up(struct env *env)
     struct err err;
     const struct council_row row = {.entry = 5, .primary_epoch = EPOCH, .side = COUNCIL_HOME};
     snprintf(env->grid, sizeof env->grid, "follower-%u", test_run_id());
-    int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"/nonexistent\"\n"
-                     "node 0 { address = \"127.0.0.1:1\" second_address = \"127.0.0.1:2\" }\n", env->grid);
+    int n = snprintf(text, sizeof text,
+                     "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"/nonexistent\"\n"
+                     "node 0 { address = \"127.0.0.1:1\" second_address = \"127.0.0.1:2\" }\n",
+                     env->grid);
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);
     if (config_parse(&env->config, "test.cfg", text, (size_t)n, stderr, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     env->lost = (struct lost_memory){.config = &env->config};
-    env->backup = (struct backup){.config = &env->config, .lost = &env->lost, .side = COUNCIL_SECOND, .loop = ev_loop_new(EVFLAG_AUTO)};
+    env->backup = (struct backup){
+        .config = &env->config, .lost = &env->lost, .side = COUNCIL_SECOND, .loop = ev_loop_new(EVFLAG_AUTO)};
     backup_open(&env->backup);
     if (backup_follow(&env->backup, &row, false, &err) != MCOMP_OK)
         fail_msg("%s", err.text);

@@ -13,7 +13,8 @@
 #define S UINT64_C(1000000000)
 #define NEVER 1000u
 
-/** Repeats the sample, in which a sync in progress ages, until there is a verdict. Returns the number of checks, or NEVER. */
+/** Repeats the sample, in which a sync in progress ages, until there is a verdict. Returns the number of checks, or
+ *  NEVER. */
 static uint32_t checks_until(struct disk_watch *watch, struct disk_sample sample, enum disk_verdict expected)
 {
     for (uint32_t checks = 1; checks < NEVER; checks++) {
@@ -31,21 +32,31 @@ static uint32_t checks_until(struct disk_watch *watch, struct disk_sample sample
 static void test_one_bad_disk_is_given_up(void **state)
 {
     (void)state;
-    assert_int_equal(checks_until(&(struct disk_watch){0}, (struct disk_sample){.partner_is_behind = true}, DISK_OF_PARTNER_HANGS), 20);
-    assert_int_equal(checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_busy_ns = 1}, DISK_OF_PRIMARY_FAILS), 30);
-    assert_int_equal(checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_fails = true}, DISK_OF_PRIMARY_FAILS), 1);
-    assert_int_equal(checks_until(&(struct disk_watch){0}, (struct disk_sample){.partner_is_behind = true, .partner_has_moved = true}, DISKS_USABLE), NEVER);
+    assert_int_equal(
+        checks_until(&(struct disk_watch){0}, (struct disk_sample){.partner_is_behind = true}, DISK_OF_PARTNER_HANGS),
+        20);
+    assert_int_equal(
+        checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_busy_ns = 1}, DISK_OF_PRIMARY_FAILS), 30);
+    assert_int_equal(
+        checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_fails = true}, DISK_OF_PRIMARY_FAILS), 1);
+    assert_int_equal(checks_until(&(struct disk_watch){0},
+                                  (struct disk_sample){.partner_is_behind = true, .partner_has_moved = true},
+                                  DISKS_USABLE),
+                     NEVER);
 }
 
 static void test_stall_of_both_disks_removes_neither(void **state)
 {
     (void)state;
     struct disk_watch watch = {0};
-    assert_int_equal(checks_until(&watch, (struct disk_sample){.own_busy_ns = 1, .partner_is_behind = true}, DISKS_USABLE), NEVER);
+    assert_int_equal(
+        checks_until(&watch, (struct disk_sample){.own_busy_ns = 1, .partner_is_behind = true}, DISKS_USABLE), NEVER);
     /* Whichever disk returns first, the other one gets the full time. */
     struct disk_watch other = watch;
     assert_int_equal(checks_until(&watch, (struct disk_sample){.partner_is_behind = true}, DISK_OF_PARTNER_HANGS), 20);
-    assert_int_equal(checks_until(&other, (struct disk_sample){.own_busy_ns = 100 * S, .own_fails = true}, DISK_OF_PRIMARY_FAILS), 20);
+    assert_int_equal(
+        checks_until(&other, (struct disk_sample){.own_busy_ns = 100 * S, .own_fails = true}, DISK_OF_PRIMARY_FAILS),
+        20);
 }
 
 static void test_probation_doubles_with_each_failure(void **state)

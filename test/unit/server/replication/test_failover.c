@@ -33,9 +33,10 @@
 #include "server/server.h"
 #include "net/wire/wire.h"
 
-#define CHANGES 300 /* scaled by MCOMP_TEST_SCALE, because each role change remaps the segment */
+#define CHANGES 300       /* scaled by MCOMP_TEST_SCALE, because each role change remaps the segment */
 #define WARMUP_CHANGES 20 /* role changes until resource usage is stable */
-#define SLACK 16 /* allowance for short-lived threads and descriptors (prefaulting, queries to other nodes); a leak would exceed it */
+/* allowance for short-lived threads and descriptors (prefaulting, queries to other nodes); a leak would exceed it */
+#define SLACK 16
 #define TIMEOUT_NS UINT64_C(60000000000)
 
 /* ---- mock council ---- */
@@ -49,7 +50,8 @@ struct council_member {
 
 static struct council_member council_member = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-enum mcomp_status council_member_open(struct council_member **out, const struct council_member_options *options, struct err *err)
+enum mcomp_status council_member_open(struct council_member **out, const struct council_member_options *options,
+                                      struct err *err)
 {
     (void)err;
     pthread_mutex_lock(&council_member.lock);
@@ -108,7 +110,8 @@ void council_member_close(struct council_member *self)
     (void)self;
 }
 
-/** Publishes a council entry that makes this process the primary, without a backup, if `serves` is true, and otherwise the other process. */
+/** Publishes a council entry that makes this process the primary, without a backup, if `serves` is true, and otherwise
+ *  the other process. */
 static void assign_role(bool serves)
 {
     pthread_mutex_lock(&council_member.lock);
@@ -126,7 +129,8 @@ static int port;
 
 static int connect_to_server(void)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in at = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (connect(fd, (struct sockaddr *)&at, sizeof at) == 0)
         return fd;
@@ -134,7 +138,8 @@ static int connect_to_server(void)
     return -1;
 }
 
-/** Connects and sends Hello. Returns the response's status, or 0 if there is none. Sets *fd to the connection if the status is OK, else to -1. */
+/** Connects and sends Hello. Returns the response's status, or 0 if there is none. Sets *fd to the connection if the
+ *  status is OK, else to -1. */
 static uint32_t send_hello(int *fd)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
@@ -162,7 +167,8 @@ static uint32_t send_hello(int *fd)
     return status;
 }
 
-/** Waits until the process responds according to its role. Returns a connection for the caller to close, or -1 if the process is not serving. */
+/** Waits until the process responds according to its role. Returns a connection for the caller to close, or -1 if the
+ *  process is not serving. */
 static int wait_for_role(bool serves)
 {
     uint32_t target = serves ? MCOMP__V1__STATUS__STATUS_OK : MCOMP__V1__STATUS__STATUS_UNAVAILABLE;
@@ -258,17 +264,23 @@ static void repeated_role_changes_leak_nothing(void **state)
     assert_int_equal(getsockname(held, (struct sockaddr *)&at, &bytes), 0);
     port = ntohs(at.sin_port);
     snprintf(grid, sizeof grid, "role-%u", test_run_id());
-    int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"%s\"\n"
-                     "node 0 { address = \"127.0.0.1:%d\" second_address = \"127.0.0.1:1\" }\n", grid, directory, port);
+    int n = snprintf(text, sizeof text,
+                     "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"%s\"\n"
+                     "node 0 { address = \"127.0.0.1:%d\" second_address = \"127.0.0.1:1\" }\n",
+                     grid, directory, port);
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);
     if (config_parse(&config, "test.cfg", text, (size_t)n, stderr, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     create_marked_segment(&config);
-    const struct failover_options options = {.config = &config, .node = 0, .side = COUNCIL_HOME, .listen_at = &config.node[0].address,
-                                         .restore_path = "/nonexistent/snapshot"};
+    const struct failover_options options = {.config = &config,
+                                             .node = 0,
+                                             .side = COUNCIL_HOME,
+                                             .listen_at = &config.node[0].address,
+                                             .restore_path = "/nonexistent/snapshot"};
     daemon_block_signals(); /* as main() does, so that no thread dies from the SIGTERM that the signalfd must receive */
     assert_int_equal(pthread_create(&driver, NULL, driver_main, NULL), 0);
-    if (membership_open(&(struct member){.config = &config, .second = options.side == COUNCIL_SECOND}, &err) != MCOMP_OK ||
+    if (membership_open(&(struct member){.config = &config, .second = options.side == COUNCIL_SECOND}, &err) !=
+            MCOMP_OK ||
         failover_run(&options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     joiner_stop();

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A primary with a fake backup and a mock council: when replies wait, what they wait for, and when they must not be sent. */
+/** A primary with a fake backup and a mock council: when replies wait, what they wait for, and when they must not be
+ *  sent. */
 #include "follower.h"
 
 #include <semaphore.h>
@@ -18,7 +19,7 @@
 #include "server/replication/record_sender.h"
 
 #define WRITES (UNDER_TSAN || UNDER_ASAN ? 200u : 5000u) /* maximum number of writes between two events */
-#define WAIT_S 60u /* generous, because the machine may be busy */
+#define WAIT_S 60u                                       /* generous, because the machine may be busy */
 
 struct env {
     struct follower follower;
@@ -58,7 +59,8 @@ static void wait_for_event(struct env *env)
     (void)sem_timedwait(&env->event, &until);
 }
 
-/** If true, health checks count the peer as responsive until its response is in the primary's socket, however long it is descheduled. */
+/** If true, health checks count the peer as responsive until its response is in the primary's socket, however long it
+ *  is descheduled. */
 static _Atomic bool ignore_peer_delay;
 
 uint64_t __real_record_sender_last_progress_ns(const struct record_sender *sender);
@@ -68,7 +70,8 @@ uint64_t __wrap_record_sender_last_progress_ns(const struct record_sender *sende
 {
     int unread = 0; /* poll() would not report a response that is shorter than the socket's SO_RCVLOWAT */
     (void)ioctl(dialler_stream(&sender->dialler, sender->node)->channel.fd, FIONREAD, &unread);
-    return atomic_load(&ignore_peer_delay) && unread == 0 ? clock_mono_ns() : __real_record_sender_last_progress_ns(sender);
+    return atomic_load(&ignore_peer_delay) && unread == 0 ? clock_mono_ns()
+                                                          : __real_record_sender_last_progress_ns(sender);
 }
 
 /* ---- mock council ---- */
@@ -81,14 +84,14 @@ static void set_row(struct env *env, bool has_backup)
 }
 
 /** Waits until the condition has been true once. It may be false again on return. */
-#define WAIT_FOR(condition) \
-    do { \
+#define WAIT_FOR(condition)                                                  \
+    do {                                                                     \
         uint64_t until_ns = clock_mono_ns() + WAIT_S * UINT64_C(1000000000); \
-        while (!(condition)) { \
-            if (clock_mono_ns() >= until_ns) \
-                fail_msg("timed out waiting for %s", #condition); \
-            wait_for_event(env); \
-        } \
+        while (!(condition)) {                                               \
+            if (clock_mono_ns() >= until_ns)                                 \
+                fail_msg("timed out waiting for %s", #condition);            \
+            wait_for_event(env);                                             \
+        }                                                                    \
     } while (0)
 
 static void expect_proposal(struct env *env, enum council_kind wish)
@@ -131,10 +134,17 @@ static void open_primary(struct env *env, const struct council_row *row)
 {
     struct err err;
     struct segment *segment = env->follower.fixture->segment;
-    const struct feed_options feed = {.config = &env->config, .segment = segment, .confirmed = confirmed_cb, .arg = env};
+    const struct feed_options feed = {
+        .config = &env->config, .segment = segment, .confirmed = confirmed_cb, .arg = env};
     assert_int_equal(feed_open(&env->feed, &feed, &err), MCOMP_OK);
-    const struct primary_options options = {
-        .config = &env->config, .node = 1, .side = COUNCIL_HOME, .row = *row, .segment = segment, .feed = env->feed, .propose = proposal_cb, .arg = env};
+    const struct primary_options options = {.config = &env->config,
+                                            .node = 1,
+                                            .side = COUNCIL_HOME,
+                                            .row = *row,
+                                            .segment = segment,
+                                            .feed = env->feed,
+                                            .propose = proposal_cb,
+                                            .arg = env};
     assert_int_equal(primary_open(&env->primary, &options, &err), MCOMP_OK);
     assert_int_equal(primary_start(env->primary, &err), MCOMP_OK);
 }
@@ -164,7 +174,8 @@ static int teardown(void **state)
     sem_destroy(&env->event);
     segment_close(env->follower.copy);
     free(env);
-    return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) | fixture_teardown((void **)&fixture);
+    return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) |
+           fixture_teardown((void **)&fixture);
 }
 
 /** Starts the primary and the peer, and waits until the peer is the backup. */
@@ -386,7 +397,8 @@ static void *wait_for_confirmation(void *arg)
 static void replaced_primary_never_sends_pending_replies(void **state)
 {
     struct env *env = *state;
-    const struct council_row other = {.entry = 99, .primary_epoch = 8, .side = COUNCIL_SECOND}, again = {.entry = 100, .primary_epoch = FOLLOWER_EPOCH};
+    const struct council_row other = {.entry = 99, .primary_epoch = 8, .side = COUNCIL_SECOND},
+                             again = {.entry = 100, .primary_epoch = FOLLOWER_EPOCH};
     pthread_t thread;
     void *confirmed;
     start_paired(env);
@@ -415,7 +427,8 @@ static void stalled_resync_does_not_block_writers(void **state)
     peer_start(&env->peer);
     open_primary(env, &env->row);
     WAIT_FOR(primary_mode(env->primary) == PARTNER_RESYNCING);
-    while (primary_mode(env->primary) == PARTNER_RESYNCING) /* writes are recorded only after the resync thread has reached their stripe */
+    /* writes are recorded only after the resync thread has reached their stripe */
+    while (primary_mode(env->primary) == PARTNER_RESYNCING)
         DONE(segment_write(env->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
     assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);
     assert_int_equal(atomic_load(&env->wish), COUNCIL_NOTHING);
@@ -478,7 +491,8 @@ static void *writer_main(void *arg)
     static uint8_t bytes[3000];
     for (; !atomic_load(&writer->stop); writer->written++) {
         word = fixture_random(&random);
-        DONE(segment_write(writer->env->follower.fixture->segment, writer->number, word % (FIXTURE_BYTES - sizeof bytes), word % sizeof bytes, bytes, true));
+        DONE(segment_write(writer->env->follower.fixture->segment, writer->number,
+                           word % (FIXTURE_BYTES - sizeof bytes), word % sizeof bytes, bytes, true));
         if (writer->written % 16 == 0)
             MC_ASSERT(feed_wait(writer->env->feed));
     }
@@ -499,7 +513,8 @@ static void copies_match_despite_random_disconnects(void **state)
         uint64_t until = atomic_load(&writer[0].written) + fixture_random(&random) % WRITES;
         WAIT_FOR(atomic_load(&writer[0].written) >= until);
         atomic_store(&env->peer.disconnect, fixture_random(&random) % 2);
-        if (atomic_load(&env->wish) == COUNCIL_BACKUP && atomic_load(&env->seen) == env->row.entry && !env->row.has_backup)
+        if (atomic_load(&env->wish) == COUNCIL_BACKUP && atomic_load(&env->seen) == env->row.entry &&
+            !env->row.has_backup)
             set_row(env, true);
         else if (env->row.has_backup && fixture_random(&random) % 4 == 0)
             set_row(env, false);
@@ -512,7 +527,8 @@ static void copies_match_despite_random_disconnects(void **state)
         atomic_store(&writer[i].stop, true);
         pthread_join(thread[i], NULL);
     }
-    print_message("%lu writes, %u connections, filled %u times\n", (unsigned long)(atomic_load(&writer[0].written) + atomic_load(&writer[1].written)),
+    print_message("%lu writes, %u connections, filled %u times\n",
+                  (unsigned long)(atomic_load(&writer[0].written) + atomic_load(&writer[1].written)),
                   atomic_load(&env->peer.connections), atomic_load(&env->peer.resyncs));
     assert_copies_equal(env);
 }

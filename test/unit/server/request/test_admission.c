@@ -34,10 +34,9 @@ enum area { OWN, SHARED, OTHER, DIRECTORY, AREAS }; /* Each but the last has one
 enum user { NO_TLS, LEGACY, ADMIN, BY_RANGE, BY_NAME, USERS };
 
 static const char *const user_names[USERS] = {"no-tls", "legacy", "admin", "ranges", "names"};
-static const char settings[] =
-    "grid = g segment_size = 5MiB nodes = 1 node 0 { address = a:1 } security { }\n"
-    "user ranges { read = \"0..3MiB,4608KiB..5MiB\" write = \"0..1536KiB,3MiB..5MiB\" }\n"
-    "user names { names = \"own\" read_names = \"shared\" quota = all }\n";
+static const char settings[] = "grid = g segment_size = 5MiB nodes = 1 node 0 { address = a:1 } security { }\n"
+                               "user ranges { read = \"0..3MiB,4608KiB..5MiB\" write = \"0..1536KiB,3MiB..5MiB\" }\n"
+                               "user names { names = \"own\" read_names = \"shared\" quota = all }\n";
 
 /** A request, before it is encoded for one node. */
 struct call {
@@ -134,9 +133,14 @@ static void connect_user(struct test_node *test, enum user user)
     snprintf(identity.name, sizeof identity.name, "%s", user_names[user]);
     if (user >= ADMIN)
         assert_int_equal(rights_create(&rights, &identity, &err), MCOMP_OK);
-    test->callers[user] = (struct caller){.connection = user + 1, .owner = rights ? rights->owner : 0, .rights = rights,
-                                          .held_rights = rights, .traffic = &test->traffic, .awaited_fetch = 1,
-                                          .has_patterns = rights_have_patterns(rights), .hello_done = true,
+    test->callers[user] = (struct caller){.connection = user + 1,
+                                          .owner = rights ? rights->owner : 0,
+                                          .rights = rights,
+                                          .held_rights = rights,
+                                          .traffic = &test->traffic,
+                                          .awaited_fetch = 1,
+                                          .has_patterns = rights_have_patterns(rights),
+                                          .hello_done = true,
                                           .supports_growth = user != LEGACY};
     le64_put(client, test->callers[user].owner);
     assert_int_equal(segment_session_open(test->node.segment, client, &id->session, &id->generation, &err), MCOMP_OK);
@@ -152,8 +156,11 @@ static void open_node(struct test_node *test)
     test->fixture = fixture;
     test->fixture->options.size = SEGMENT_BYTES;
     fixture_open(test->fixture);
-    *node = (struct node){.config = &config, .segment = test->fixture->segment, .size = SEGMENT_BYTES,
-                          .max_message = FIXTURE_REDO_BYTES, .inline_max = FIXTURE_REDO_BYTES,
+    *node = (struct node){.config = &config,
+                          .segment = test->fixture->segment,
+                          .size = SEGMENT_BYTES,
+                          .max_message = FIXTURE_REDO_BYTES,
+                          .inline_max = FIXTURE_REDO_BYTES,
                           .job_caches = job_queue_create_caches(SEGMENT_BYTES)};
     assert_int_equal(txn_sessions_open(&node->sessions, node->segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     assert_int_equal(restore_gate_open(&node->gate, node->segment, FIXTURE_WRITERS, &err), MCOMP_OK);

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The feed: receivers of change records, and replies that wait for them.
  *
- *  This file includes feed.c with a preemption point before each atomic operation, where a test can run another thread's actions. The tests try every
- *  point at which a receiver can start or stop being awaited while a reply is checking whether it may be sent. */
+ *  This file includes feed.c with a preemption point before each atomic operation, where a test can run another
+ *  thread's actions. The tests try every point at which a receiver can start or stop being awaited while a reply is
+ *  checking whether it may be sent. */
 #include "fixture.h"
 
 #include <stdatomic.h>
@@ -18,9 +19,21 @@ static void preemption_point(void);
 #undef atomic_load
 #undef atomic_store
 #undef atomic_fetch_add
-#define atomic_load(object) ({ preemption_point(); atomic_load_explicit(object, memory_order_seq_cst); })
-#define atomic_store(object, value) ({ preemption_point(); atomic_store_explicit(object, value, memory_order_seq_cst); })
-#define atomic_fetch_add(object, value) ({ preemption_point(); atomic_fetch_add_explicit(object, value, memory_order_seq_cst); })
+#define atomic_load(object)                                 \
+    ({                                                      \
+        preemption_point();                                 \
+        atomic_load_explicit(object, memory_order_seq_cst); \
+    })
+#define atomic_store(object, value)                                 \
+    ({                                                              \
+        preemption_point();                                         \
+        atomic_store_explicit(object, value, memory_order_seq_cst); \
+    })
+#define atomic_fetch_add(object, value)                                 \
+    ({                                                                  \
+        preemption_point();                                             \
+        atomic_fetch_add_explicit(object, value, memory_order_seq_cst); \
+    })
 #include "server/request/feed.c" /* NOLINT: the code under test, with the names above */
 #undef atomic_load
 #undef atomic_store
@@ -36,14 +49,14 @@ struct env {
     struct fixture *fixture;
     struct config config;
     struct feed *feed;
-    uint32_t wakeups; /* number of times the partner was woken */
-    uint32_t confirmations;    /* number of calls to confirmed_cb() */
+    uint32_t wakeups;       /* number of times the partner was woken */
+    uint32_t confirmations; /* number of calls to confirmed_cb() */
 };
 
 /* Actions of a simulated second thread, which run at chosen preemption points. */
 static struct {
-    uint32_t passed;             /* number of points passed so far */
-    uint32_t at[2];              /* the point at which each action runs, or UINT32_MAX for never */
+    uint32_t passed; /* number of points passed so far */
+    uint32_t at[2];  /* the point at which each action runs, or UINT32_MAX for never */
     void (*act[2])(struct env *env);
     struct env *env;
 } other;
@@ -60,7 +73,8 @@ static void preemption_point(void)
     }
 }
 
-static void inject_actions(struct env *env, uint32_t first, void (*act)(struct env *), uint32_t second, void (*then)(struct env *))
+static void inject_actions(struct env *env, uint32_t first, void (*act)(struct env *), uint32_t second,
+                           void (*then)(struct env *))
 {
     other.passed = 0;
     other.at[0] = first;
@@ -113,7 +127,8 @@ static int setup(void **state)
     env->config.server.max_message = FIXTURE_REDO_BYTES;
     env->partner.wake = wake_partner;
     env->journal = (struct receiver){.wake = wake_journal, .needs_all = true, .answered = UINT64_MAX};
-    const struct feed_options options = {.config = &env->config, .segment = env->fixture->segment, .confirmed = confirmed_cb, .arg = env};
+    const struct feed_options options = {
+        .config = &env->config, .segment = env->fixture->segment, .confirmed = confirmed_cb, .arg = env};
     if (feed_open(&env->feed, &options, &err) != MCOMP_OK)
         return -1;
     feed_add_receiver(env->feed, &env->partner);
@@ -166,7 +181,8 @@ static void acknowledge_all(struct env *env)
     consume_all(env, &env->partner);
 }
 
-/** Requests confirmation of the last record. The partner becomes awaited at point `first`, and acknowledges everything at point `second`. */
+/** Requests confirmation of the last record. The partner becomes awaited at point `first`, and acknowledges everything
+ *  at point `second`. */
 static void race_request_with_await(struct env *env, uint32_t first, uint32_t second)
 {
     write_to(env, 64);
@@ -181,7 +197,8 @@ static void race_request_with_await(struct env *env, uint32_t first, uint32_t se
         assert_true(in_sync_at >= position);
     if (env->wakeups > 0)
         acknowledge_all(env);
-    assert_true(feed_has_confirmed(env->feed, &ticket)); /* the request must be confirmed, or the reply would wait forever */
+    /* the request must be confirmed, or the reply would wait forever */
+    assert_true(feed_has_confirmed(env->feed, &ticket));
     feed_stop_awaiting(&env->partner);
 }
 
@@ -196,7 +213,8 @@ static void newly_awaited_receiver_misses_no_request(void **state)
         for (uint32_t first = 0; first < POINTS_MAX; first++)
             for (uint32_t second = first; second < POINTS_MAX; second++) {
                 consume_all(env, &env->journal);
-                atomic_store(&env->journal.stored, UINT64_MAX); /* covers future records too, so that only the partner matters */
+                /* covers future records too, so that only the partner matters */
+                atomic_store(&env->journal.stored, UINT64_MAX);
                 race_request_with_await(env, first, second);
             }
     }

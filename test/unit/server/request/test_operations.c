@@ -10,8 +10,8 @@
 #include "base/varint.h"
 #include "server/request/operations.h"
 
-/** User-visible properties of an operation: its name in logs, statistics and metrics, its counter in `mcomp status`, whether it appears in the operation
- *  log, and whether docs/reference/protocol.md allows repeating it. */
+/** User-visible properties of an operation: its name in logs, statistics and metrics, its counter in `mcomp status`,
+ *  whether it appears in the operation log, and whether docs/reference/protocol.md allows repeating it. */
 static const struct expected {
     const char *field; /* field name in Request */
     const char *name, *counter;
@@ -45,7 +45,8 @@ static const struct expected {
     {"end_clients", "end-clients", "other", false, false},
     {"end_copies", "end-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},
-    {"create_region", "create-region", "other", false, true}, /* these three write their own lines to the operation log */
+    /* these three write their own lines to the operation log */
+    {"create_region", "create-region", "other", false, true},
     {"grow_region", "grow-region", "other", false, true},
     {"drop_region", "drop-region", "other", false, true},
     {"check_name", "check-name", "other", false, true},
@@ -89,7 +90,8 @@ static size_t put_empty(uint8_t *out, const ProtobufCFieldDescriptor *field)
 
 static void each_operation_has_a_row(void **state)
 {
-    const ProtobufCMessageDescriptor *request = &mcomp__v1__request__descriptor, *status = &mcomp__v1__status_result__descriptor;
+    const ProtobufCMessageDescriptor *request = &mcomp__v1__request__descriptor,
+                                     *status = &mcomp__v1__status_result__descriptor;
     struct arena arena;
     size_t found = 0;
     (void)state;
@@ -104,9 +106,12 @@ static void each_operation_has_a_row(void **state)
         assert_true(wire_request_decode(&decoded, body, put_empty(body, field), &arena));
         const struct operation *operation = &server_operations[decoded.op];
         if (decoded.op == WIRE_OP_NONE || !operation->name)
-            fail_msg("the server has no row for the operation %s (src/server/request/operations.c), or src/net/wire/fields.h none for its field", field->name);
+            fail_msg(
+                "the server has no row for the operation %s (src/server/request/operations.c), or src/net/wire/fields.h none for its field",
+                field->name);
         assert_string_equal(operation->name, expected->name);
-        assert_int_equal(operation->counter, protobuf_c_message_descriptor_get_field_by_name(status, expected->counter)->offset);
+        assert_int_equal(operation->counter,
+                         protobuf_c_message_descriptor_get_field_by_name(status, expected->counter)->offset);
         assert_int_equal((operation->flags & OP_LOGGED) != 0, expected->logged);
         assert_int_equal((operation->flags & OP_IDEMPOTENT) != 0, expected->repeatable);
         assert_true(operation->check && operation->payload && operation->reply && operation->run);
@@ -117,10 +122,12 @@ static void each_operation_has_a_row(void **state)
     arena_close(&arena);
 }
 
-/** A result has the same field number as its request. Transactions share the number of the first transaction request. */
+/** A result has the same field number as its request. Transactions share the number of the first transaction
+ *  request. */
 static void each_result_names_its_operation(void **state)
 {
-    const ProtobufCMessageDescriptor *request = &mcomp__v1__request__descriptor, *response = &mcomp__v1__response__descriptor;
+    const ProtobufCMessageDescriptor *request = &mcomp__v1__request__descriptor,
+                                     *response = &mcomp__v1__response__descriptor;
     struct arena arena;
     (void)state;
     arena_init(&arena);
@@ -148,6 +155,7 @@ static void each_result_names_its_operation(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(each_operation_has_a_row), cmocka_unit_test(each_result_names_its_operation)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(each_operation_has_a_row),
+                                       cmocka_unit_test(each_result_names_its_operation)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

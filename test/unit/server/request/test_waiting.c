@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Waiting requests: each is woken by exactly the change that it waits for, no wakeup is lost, and each user has a share of the memory. */
+/** Waiting requests: each is woken by exactly the change that it waits for, no wakeup is lost, and each user has a
+ *  share of the memory. */
 #include "fixture.h"
 #include "txn.h"
 
@@ -98,7 +99,8 @@ static void enqueue(struct test_request *request, struct wait_condition wait, st
     waiting_add(&env->waiting, &request->retained);
 }
 
-/** Returns the number of requests that wait for a line lock or a thaw. count_pages() counts those that wait for a page. */
+/** Returns the number of requests that wait for a line lock or a thaw. count_pages() counts those that wait for a
+ *  page. */
 static uint32_t count_lines(void)
 {
     return atomic_load(&env->waiting.count[WAIT_LINE]) + atomic_load(&env->waiting.count[WAIT_THAW]);
@@ -117,7 +119,8 @@ static struct wait_condition for_line(uint64_t line, bool writes)
 /** Returns a wait condition for any change to the page after this call. */
 static struct wait_condition for_page(uint64_t place)
 {
-    return (struct wait_condition){.kind = WAIT_PAGE, .location = place, .page_writes = segment_page_writes(env->fixture->segment, place)};
+    return (struct wait_condition){
+        .kind = WAIT_PAGE, .location = place, .page_writes = segment_page_writes(env->fixture->segment, place)};
 }
 
 static void write_word(uint64_t offset, uint64_t value)
@@ -191,7 +194,8 @@ static void new_region_epoch_wakes_waiters(void **state)
     segment_renew_region_epoch(env->fixture->segment);
     expect_woken(&of_region);
     assert_false(is_woken(&of_any));
-    wait.region_epoch = segment_region_epoch(env->fixture->segment) + 1; /* the epoch changed before the request was queued */
+    /* the epoch changed before the request was queued */
+    wait.region_epoch = segment_region_epoch(env->fixture->segment) + 1;
     static struct test_request late;
     enqueue(&late, wait, &env->share);
     expect_woken(&late);
@@ -304,7 +308,8 @@ static void user_cannot_evict_other_users(void **state)
     assert_int_equal(count_lines(), 6);
     enqueue_for_line(modest, 2, &second);
     assert_int_equal(count_lines(), 8);
-    enqueue(&large, for_line(0, true), &third); /* a user's only request may exceed the limit, or that user could never wait */
+    /* a user's only request may exceed the limit, or that user could never wait */
+    enqueue(&large, for_line(0, true), &third);
     assert_int_equal(count_lines(), 9);
     assert_int_equal(second.bytes, 200);
 }
@@ -459,7 +464,8 @@ static struct wait_condition for_job(uint64_t place, uint64_t due_ns)
 /** Completes a woken request. If `is_current` is false, the queue has changed since the request read it. */
 static void complete_request(struct test_request *request, bool is_current)
 {
-    request->retained.waiter.wait.page_writes = segment_page_writes(env->fixture->segment, request->retained.waiter.wait.location) - !is_current;
+    request->retained.waiter.wait.page_writes =
+        segment_page_writes(env->fixture->segment, request->retained.waiter.wait.location) - !is_current;
     request->retained.waiter.wait.due_ns = 0;
     waiting_job_done(&env->waiting, &request->retained);
 }
@@ -472,13 +478,15 @@ static void one_job_wakes_one_waiter(void **state)
     enqueue(&second, for_job(PAGE, 0), &env->share);
     enqueue(&elsewhere, for_job(PAGE + PAGE_BYTES, 0), &env->share);
     enqueue(&third, for_job(PAGE, 0), &env->share);
-    assert_true(waiting_has_job_waiters(&env->waiting, PAGE) && !waiting_has_job_waiters(&env->waiting, PAGE + 2 * PAGE_BYTES));
+    assert_true(waiting_has_job_waiters(&env->waiting, PAGE) &&
+                !waiting_has_job_waiters(&env->waiting, PAGE + 2 * PAGE_BYTES));
     write_word(PAGE, 1);
     expect_woken(&first);
     write_word(PAGE, 2); /* the first request is still being served */
     assert_int_equal(atomic_load(&env->waiting.count[WAIT_JOB]), 3);
     first.is_woken = false;
-    enqueue(&first, for_job(PAGE, 0), &env->share); /* another client got the job, so the request returns to the front */
+    /* another client got the job, so the request returns to the front */
+    enqueue(&first, for_job(PAGE, 0), &env->share);
     write_word(PAGE, 3);
     expect_woken(&first);
     complete_request(&first, true);

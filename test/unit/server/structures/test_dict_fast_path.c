@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Tests the fast path for gets and puts while other threads move entries between blocks. Nothing may be lost, and declined requests must have no effect. */
+/** Tests the fast path for gets and puts while other threads move entries between blocks. Nothing may be lost, and
+ *  declined requests must have no effect. */
 #include "fixture.h"
 
 #include <stdio.h>
@@ -60,14 +61,16 @@ struct batch {
     uint8_t id[16]; /* The encoded request id field. */
 };
 
-static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t number, uint32_t first, struct lane_id *id)
+static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t number, uint32_t first,
+                       struct lane_id *id)
 {
     memset(batch, 0, sizeof *batch);
     memcpy(batch->id, "\x08\x07", 2);
     for (uint32_t i = 0; i < BATCH; i++) {
         batch->request[i] = (struct request){.body = batch->id, .is_valid = true, .has_key = true};
         struct wire_key_request *key = &batch->key[i];
-        *key = (struct wire_key_request){.kind = kind, .id_bytes = 2, .part = {.length = REGION_BYTES}, .key = (const uint8_t *)batch->name[i]};
+        *key = (struct wire_key_request){
+            .kind = kind, .id_bytes = 2, .part = {.length = REGION_BYTES}, .key = (const uint8_t *)batch->name[i]};
         key->key_bytes = (uint32_t)snprintf(batch->name[i], sizeof batch->name[i], "%u %u", number, first + i);
         if (kind == WIRE_STEP_GET)
             continue;
@@ -79,7 +82,8 @@ static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t n
     }
 }
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED,
+                           const struct job *job UNUSED)
 {
 }
 
@@ -88,9 +92,14 @@ static void put_by_general_path(const struct executor *with, const struct wire_k
 {
     uint8_t answer[8] = {0};
     struct step step = {.structure = at, .encode = encode_nothing};
-    struct step_txn txn = {.steps = &step, .step_count = 1, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer};
+    struct step_txn txn = {
+        .steps = &step, .step_count = 1, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer};
     struct err err;
-    step.dict = (struct dict_step){.kind = DICT_PUT, .key = key->key, .key_bytes = key->key_bytes, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
+    step.dict = (struct dict_step){.kind = DICT_PUT,
+                                   .key = key->key,
+                                   .key_bytes = key->key_bytes,
+                                   .value = {DICT_DATA, VALUE_BYTES, value},
+                                   .if_absent = true};
     segment_session_lock(with->node->segment, key->lane.session);
     DONE(dictionary_execute(with, &txn, &err));
     segment_session_unlock(with->node->segment, key->lane.session);
@@ -128,7 +137,8 @@ static void *fill(void *arg)
         uint32_t found = dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply);
         MC_ASSERT((size_t)(reply.at - replies) / VALUE_BYTES == found);
     }
-    MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->fast_puts && stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->fast_puts);
+    MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->fast_puts &&
+              stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->fast_puts);
     free(stats);
     return NULL;
 }
@@ -198,7 +208,8 @@ struct structure_time __wrap_structure_time_of(const struct dict_clock *clock)
     mover = NULL;
     for (uint32_t i = 0; with && i < MOVING_KEYS; i++) {
         char name[16];
-        const struct wire_key_request key = {.key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
+        const struct wire_key_request key = {
+            .key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
         other.sequence++;
         put_by_general_path(with, &key);
     }
@@ -214,7 +225,8 @@ static void puts_follow_entries_that_move(void **state)
     struct err err;
     uint8_t replies[REPLIES_BYTES];
     open_node(*state, &node);
-    const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true}, second = {.node = &node, .stats = &stats, .writer = 1, .may_sleep = true};
+    const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true},
+                          second = {.node = &node, .stats = &stats, .writer = 1, .may_sleep = true};
     const struct caller caller = {.connection = 1, .supports_growth = true, .traffic = &traffic};
     struct lane_id id = txn_open(node.segment, 1);
     other = txn_open(node.segment, 2);
@@ -260,7 +272,8 @@ static void open_recording_node(struct recording_node *recording, struct segment
     recording->executor = (struct executor){.node = node, .stats = &recording->stats, .may_sleep = true};
     recording->lanes[0] = txn_open(segment, 1);
     recording->lanes[1] = txn_open(segment, 2);
-    DONE(dictionary_create(&recording->executor, &(struct structure_ref){.length = COPIED_REGION_BYTES}, &(struct dict_options){.parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&recording->executor, &(struct structure_ref){.length = COPIED_REGION_BYTES},
+                           &(struct dict_options){.parts = 1}, 0, 0, &err));
 }
 
 /** Builds puts of `value_bytes` bytes, or adds of 1 if that is 0. They change sessions after every third request. */
@@ -290,7 +303,8 @@ static uint32_t run_fast_path(const struct recording_node *recording, const stru
 
 static void recorded_changes_reach_the_copy(void **state)
 {
-    static const uint32_t value_bytes[] = {100, 0, 100, 30, VALUE_BYTES, 0}; /* New entries, and old ones that keep their size, shrink or move. */
+    /* New entries, and old ones that keep their size, shrink or move. */
+    static const uint32_t value_bytes[] = {100, 0, 100, 30, VALUE_BYTES, 0};
     static struct recording_node recording;
     struct follower *follower = *state;
     struct batch batch;
@@ -323,8 +337,10 @@ static void declined_changes_record_nothing(void **state)
     assert_int_equal(run_fast_path(&recording, &batch), 0);
     recording.caller.owner = 0;
     const struct lane_id id = batch.key[0].lane;
-    const struct lane_id invalid[] = {{UINT32_MAX, id.lane, id.generation, id.sequence}, {id.session, LANES, id.generation, id.sequence},
-                                      {id.session, id.lane, id.generation + 1, id.sequence}, {id.session, id.lane, id.generation, 0},
+    const struct lane_id invalid[] = {{UINT32_MAX, id.lane, id.generation, id.sequence},
+                                      {id.session, LANES, id.generation, id.sequence},
+                                      {id.session, id.lane, id.generation + 1, id.sequence},
+                                      {id.session, id.lane, id.generation, 0},
                                       {id.session, id.lane, id.generation, LANE_SEQUENCE_MAX + 1}};
     for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
         batch.key[0].lane = invalid[i];
@@ -341,9 +357,10 @@ static void declined_changes_record_nothing(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(no_put_is_lost, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(recorded_changes_reach_the_copy, follower_setup, follower_teardown),
-                                       cmocka_unit_test_setup_teardown(declined_changes_record_nothing, follower_setup, follower_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(no_put_is_lost, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(recorded_changes_reach_the_copy, follower_setup, follower_teardown),
+        cmocka_unit_test_setup_teardown(declined_changes_record_nothing, follower_setup, follower_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,7 +21,8 @@ struct filler {
     struct structure_ref at;
 };
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED,
+                           const struct job *job UNUSED)
 {
 }
 
@@ -36,7 +37,8 @@ static void *fill(void *arg)
     for (uint32_t i = 0; i < KEYS; i++) {
         struct step step = {.structure = filler->at, .encode = encode_nothing};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
-        step.dict = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
+        step.dict = (struct dict_step){
+            .kind = DICT_PUT, .key = (const uint8_t *)key, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
         step.dict.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u %u", filler->number, i);
         DONE(dictionary_execute(&with, &txn, &err));
         MC_ASSERT(txn.result.answer.says == TXN_COMMITTED);
@@ -113,7 +115,8 @@ static void *put_repeatedly(void *arg)
         struct step step = {.structure = writer->filler.at, .encode = encode_nothing};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         memset(value, byte, length_for(byte));
-        step.dict = (struct dict_step){.kind = DICT_PUT, .key = &key, .key_bytes = 1, .value = {DICT_DATA, length_for(byte), value}};
+        step.dict = (struct dict_step){
+            .kind = DICT_PUT, .key = &key, .key_bytes = 1, .value = {DICT_DATA, length_for(byte), value}};
         DONE(dictionary_execute(&with, &txn, &err));
     }
     atomic_fetch_sub(writer->running, 1);
@@ -159,7 +162,8 @@ static void gets_never_see_torn_values(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(no_entry_is_lost, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(gets_never_see_torn_values, fixture_setup, fixture_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(no_entry_is_lost, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(gets_never_see_torn_values, fixture_setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

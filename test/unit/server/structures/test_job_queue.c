@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads put, take and finish the jobs of one queue. Each job is taken once, and a waiting worker can detect a job that arrived after its search. */
+/** Threads put, take and finish the jobs of one queue. Each job is taken once, and a waiting worker can detect a job
+ *  that arrived after its search. */
 #include "fixture.h"
 
 #include <sched.h>
@@ -47,7 +48,11 @@ static bool step(const struct worker *worker, struct job_step step, bool waits, 
     uint8_t answer[8] = {0};
     struct err err;
     *found = (struct captured_step){.step = {.structure = worker->shared->at, .job = step, .encode = encode},
-                            .txn = {.steps = &found->step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer, .may_wait = waits}};
+                                    .txn = {.steps = &found->step,
+                                            .step_count = 1,
+                                            .answer = answer,
+                                            .answer_bytes = sizeof answer,
+                                            .may_wait = waits}};
     enum segment_outcome outcome = job_queue_execute(&with, &found->txn, &err);
     MC_ASSERT(outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && found->txn.must_wait));
     return outcome == SEGMENT_DONE && found->txn.result.answer.says == TXN_COMMITTED;
@@ -59,9 +64,11 @@ static void *put_jobs(void *arg)
     const struct worker *worker = arg;
     struct captured_step found;
     for (uint32_t i = 0; i < JOBS; i++) {
-        while (i < JOBS / 20 && atomic_load(&worker->shared->put) > atomic_load(&worker->shared->done)) /* Keep the queue nearly empty. */
+        /* Keep the queue nearly empty. */
+        while (i < JOBS / 20 && atomic_load(&worker->shared->put) > atomic_load(&worker->shared->done))
             sched_yield();
-        MC_ASSERT(step(worker, (struct job_step){.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}}, false, &found));
+        MC_ASSERT(
+            step(worker, (struct job_step){.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}}, false, &found));
         atomic_fetch_add(&worker->shared->put, 1);
     }
     return NULL;
@@ -82,8 +89,10 @@ static void *work(void *arg)
             MC_ASSERT(segment_page_writes(shared->node.segment, job_queue_header_offset(&shared->at)) != seen);
         }
         MC_ASSERT(atomic_fetch_add(&shared->taken[found.number], 1) == 0);
-        MC_ASSERT(step(worker, (struct job_step){.kind = JOB_DONE, .number = found.number, .token = found.token}, false, &end));
-        MC_ASSERT(!step(worker, (struct job_step){.kind = JOB_DONE, .number = found.number, .token = found.token}, false, &end));
+        MC_ASSERT(step(worker, (struct job_step){.kind = JOB_DONE, .number = found.number, .token = found.token}, false,
+                       &end));
+        MC_ASSERT(!step(worker, (struct job_step){.kind = JOB_DONE, .number = found.number, .token = found.token},
+                        false, &end));
         atomic_fetch_add(&shared->done, 1);
     }
     return NULL;
@@ -126,6 +135,7 @@ static void each_job_is_taken_once(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(each_job_is_taken_once, fixture_setup, fixture_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(each_job_is_taken_once, fixture_setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads transfer amounts between two dictionaries, in transactions that also fill them up. Nothing may be lost or counted twice. */
+/** Threads transfer amounts between two dictionaries, in transactions that also fill them up. Nothing may be lost or
+ *  counted twice. */
 #include "fixture.h"
 
 #include <stdio.h>
@@ -12,9 +13,9 @@
 #define SEGMENT_BYTES (UINT64_C(8) << 20)
 #define REGION_BYTES (UINT64_C(2) << 20)
 #define ROUNDS 5u
-#define MOVES 400u     /* Per thread. */
-#define ACCOUNTS 20u   /* Few accounts, so that threads and steps conflict. */
-#define NOTES 3u       /* Extra entries stored by each transfer. */
+#define MOVES 400u   /* Per thread. */
+#define ACCOUNTS 20u /* Few accounts, so that threads and steps conflict. */
+#define NOTES 3u     /* Extra entries stored by each transfer. */
 #define NOTE_BYTES 500u
 #define STEPS (2 + NOTES)
 
@@ -24,7 +25,8 @@ struct transfer_thread {
     const struct structure_ref *at; /* The two dictionaries. */
 };
 
-static void encode_nothing(const struct step *step, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step, const struct dict_step_result *result UNUSED,
+                           const struct job *job UNUSED)
 {
     step->answer[0] = 0; /* The result's length. */
 }
@@ -45,12 +47,16 @@ static void *run_transfers(void *arg)
             step[k] = (struct step){.structure = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing};
         for (uint32_t k = 0; k < 2; k++) {
             le64_put(delta[k], k ? i : UINT64_C(0) - i);
-            step[k].dict = (struct dict_step){.kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
+            step[k].dict = (struct dict_step){
+                .kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
         }
         for (uint32_t k = 0; k < NOTES; k++) {
             uint32_t bytes = (uint32_t)snprintf(key[k], sizeof key[k], "%u %u %u", mover->number, i, k);
-            step[2 + k].dict = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key[k], .key_bytes = bytes,
-                                                  .value = {DICT_DATA, NOTE_BYTES, note}, .if_absent = true};
+            step[2 + k].dict = (struct dict_step){.kind = DICT_PUT,
+                                                  .key = (const uint8_t *)key[k],
+                                                  .key_bytes = bytes,
+                                                  .value = {DICT_DATA, NOTE_BYTES, note},
+                                                  .if_absent = true};
         }
         struct step_txn txn = {.steps = step, .step_count = STEPS, .answer = answer, .answer_bytes = STEPS};
         DONE(multi_step_execute(&with, &txn, &err));
@@ -118,6 +124,7 @@ static void nothing_is_lost_between_dictionaries(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(nothing_is_lost_between_dictionaries, fixture_setup, fixture_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(nothing_is_lost_between_dictionaries, fixture_setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

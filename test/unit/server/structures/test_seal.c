@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A part can be sealed after a step has found its block full. The changes that make space for the step must then wait too. */
+/** A part can be sealed after a step has found its block full. The changes that make space for the step must then wait
+ *  too. */
 #include "fixture.h"
 
 #include <string.h>
@@ -11,7 +12,8 @@
 static uint8_t before[REGION_BYTES], after[REGION_BYTES];
 
 /** Seals a new structure between the lookup of a block and `change`, which must store nothing. */
-static void check_change_waits(struct fixture *fixture, enum dictionary_kind kind, enum segment_outcome (*change)(struct dict_lookup *lookup))
+static void check_change_waits(struct fixture *fixture, enum dictionary_kind kind,
+                               enum segment_outcome (*change)(struct dict_lookup *lookup))
 {
     const uint64_t seal = 41;
     struct node node = {0};
@@ -22,7 +24,12 @@ static void check_change_waits(struct fixture *fixture, enum dictionary_kind kin
     node.segment = fixture->segment;
     const struct executor executor = {.node = &node, .may_sleep = true};
     const struct structure_ref structure = {.length = REGION_BYTES, .kind = kind};
-    struct dict_lookup lookup = {.executor = &executor, .structure = &structure, .err = &err, .key = (const uint8_t *)"k", .key_bytes = 1, .entry_bytes = 100};
+    struct dict_lookup lookup = {.executor = &executor,
+                                 .structure = &structure,
+                                 .err = &err,
+                                 .key = (const uint8_t *)"k",
+                                 .key_bytes = 1,
+                                 .entry_bytes = 100};
     DONE(dictionary_create(&executor, &structure, &(struct dict_options){.parts = 1}, 0, 0, &err));
     DONE(segment_write(node.segment, 0, DICT_SEAL_AT, sizeof seal, &seal, true));
     DONE((kind == DICTIONARY_LOG ? event_log_find : dict_lookup_find)(&lookup));
@@ -44,7 +51,8 @@ static void advancing_a_log_waits(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(freeing_space_waits, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(advancing_a_log_waits, fixture_setup, fixture_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(freeing_space_waits, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(advancing_a_log_waits, fixture_setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -20,8 +20,13 @@ int __wrap_clock_gettime(clockid_t clock UNUSED, struct timespec *time)
     return 0;
 }
 
-void __wrap_waiting_notify_migration(struct waiting *waiting UNUSED) {}
-void __wrap_structure_table_count_refusal(struct structure_table *table UNUSED, uint64_t id UNUSED, uint64_t offset UNUSED) {}
+void __wrap_waiting_notify_migration(struct waiting *waiting UNUSED)
+{
+}
+void __wrap_structure_table_count_refusal(struct structure_table *table UNUSED, uint64_t id UNUSED,
+                                          uint64_t offset UNUSED)
+{
+}
 
 static void a_verdict_expires_only_for_later_requests(void **state UNUSED)
 {

@@ -10,7 +10,8 @@
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define JOBS 1500u /* More jobs than one block holds. */
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED,
+                           const struct job *job UNUSED)
 {
 }
 
@@ -19,7 +20,9 @@ static void put_entry(const struct executor *with, const struct structure_ref *a
     static const uint8_t value[100];
     uint8_t answer[8] = {0};
     struct err err;
-    struct step step = {.structure = *at, .encode = encode_nothing, .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
+    struct step step = {.structure = *at,
+                        .encode = encode_nothing,
+                        .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
     struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
     assert_int_equal(dictionary_execute(with, &txn, &err), SEGMENT_DONE);
     assert_int_equal(txn.result.answer.says, TXN_COMMITTED);
@@ -31,8 +34,10 @@ static void put_jobs(const struct executor *with, const struct structure_ref *at
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < JOBS; i++) {
-        struct step step = {.structure = *at, .encode = encode_nothing,
-                            .job = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
+        struct step step = {
+            .structure = *at,
+            .encode = encode_nothing,
+            .job = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         assert_int_equal(job_queue_execute(with, &txn, &err), SEGMENT_DONE);
         assert_int_equal(txn.result.answer.says, TXN_COMMITTED);
@@ -60,7 +65,8 @@ static void counts_incrementally(void **state)
     struct node node = {.base = SEGMENT_BYTES};
     struct dict dict;
     struct err err;
-    const struct structure_ref queue = {.length = REGION_BYTES, .kind = DICTIONARY_QUEUE}, cache = {.offset = REGION_BYTES, .length = REGION_BYTES};
+    const struct structure_ref queue = {.length = REGION_BYTES, .kind = DICTIONARY_QUEUE},
+                               cache = {.offset = REGION_BYTES, .length = REGION_BYTES};
     fixture->options.size = SEGMENT_BYTES;
     fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
     fixture_open(fixture);
@@ -132,7 +138,8 @@ static void the_table_keeps_the_newest_length(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(counts_incrementally, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test(the_table_keeps_the_newest_length)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(counts_incrementally, fixture_setup, fixture_teardown),
+        cmocka_unit_test(the_table_keeps_the_newest_length)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

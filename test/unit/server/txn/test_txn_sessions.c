@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** When a session counts as abandoned: its client is idle, its connection has closed, the server has restarted, or other clients need sessions. */
+/** When a session counts as abandoned: its client is idle, its connection has closed, the server has restarted, or
+ *  other clients need sessions. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -37,7 +38,8 @@ static int setup(void **state)
     static struct fixture fixture;
     fixture = (struct fixture){0};
     snprintf(fixture.grid, sizeof fixture.grid, "txns-%u", test_run_id());
-    struct segment_options options = {.grid = fixture.grid, .nodes = 1, .size = PAGE_BYTES, .writers = 1, .redo_bytes = PAGE_BYTES};
+    struct segment_options options = {
+        .grid = fixture.grid, .nodes = 1, .size = PAGE_BYTES, .writers = 1, .redo_bytes = PAGE_BYTES};
     struct err err;
     if (segment_open(&fixture.segment, &options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
@@ -77,7 +79,8 @@ static uint32_t open_session(struct fixture *fixture, uint32_t client)
 /** Returns true if the session is abandoned `idle_ns` after the last contact with its client. */
 static bool abandoned_after(const struct fixture *fixture, uint32_t session, uint64_t idle_ns)
 {
-    return txn_sessions_is_abandoned(fixture->sessions, session, txn_sessions_last_active_ns(fixture->sessions, session) + idle_ns);
+    return txn_sessions_is_abandoned(fixture->sessions, session,
+                                     txn_sessions_last_active_ns(fixture->sessions, session) + idle_ns);
 }
 
 static void idle_client_keeps_session_for_a_minute(void **state)
@@ -98,7 +101,8 @@ static void disconnected_client_keeps_session_for_5_seconds(void **state)
     assert_true(txn_sessions_is_disconnected(fixture->sessions, session));
     assert_false(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 4 * SECOND_NS));
     assert_true(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
-    txn_sessions_touch(fixture->sessions, session, CONN + 1, false); /* a request from another node, not from the client */
+    /* a request from another node, not from the client */
+    txn_sessions_touch(fixture->sessions, session, CONN + 1, false);
     assert_true(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
     txn_sessions_touch(fixture->sessions, session, CONN + 1, true);
     assert_false(abandoned_after(fixture, session, 59 * SECOND_NS));
@@ -127,7 +131,8 @@ static void idle_sessions_expire_sooner_when_full(void **state)
     assert_int_equal(open_session(fixture, limit), UINT32_MAX);
     assert_false(abandoned_after(fixture, 0, 4 * SECOND_NS));
     assert_true(abandoned_after(fixture, 0, 6 * SECOND_NS));
-    assert_false(txn_sessions_is_abandoned(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS)); /* no client has asked for a session recently */
+    /* no client has asked for a session recently */
+    assert_false(txn_sessions_is_abandoned(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS));
 }
 
 static void largest_tenant_loses_sessions_first(void **state)
@@ -153,8 +158,10 @@ static void disconnected_sessions_are_not_evicted(void **state)
     assert_int_equal(open_for(fixture, 2, limit), UINT32_MAX);
 }
 
-/** Executes `message` on the session's lane 0, for an empty transaction shared with one other node. Returns the outcome. */
-static enum txn_says execute_message(struct fixture *fixture, uint32_t session, enum txn_message message, uint64_t sequence)
+/** Executes `message` on the session's lane 0, for an empty transaction shared with one other node. Returns the
+ *  outcome. */
+static enum txn_says execute_message(struct fixture *fixture, uint32_t session, enum txn_message message,
+                                     uint64_t sequence)
 {
     struct lane_view view;
     struct segment_items items = {0};
@@ -163,7 +170,12 @@ static enum txn_says execute_message(struct fixture *fixture, uint32_t session, 
     segment_lane_view(fixture->segment, session, 0, &view);
     const struct lane_id id = {.session = session, .generation = view.generation, .sequence = sequence};
     const struct lane_participant participants[] = {{.node = 0, .id = id}, {.node = 1, .id = id}};
-    const struct txn_request work = {.message = message, .id = id, .items = &items, .participants = participants, .participant_count = 2, .conn = CONN};
+    const struct txn_request work = {.message = message,
+                                     .id = id,
+                                     .items = &items,
+                                     .participants = participants,
+                                     .participant_count = 2,
+                                     .conn = CONN};
     assert_int_equal(txn_sessions_apply(fixture->sessions, 0, true, &work, &said), SEGMENT_DONE);
     segment_session_unlock(fixture->segment, session);
     return said.answer.says;
@@ -183,7 +195,8 @@ static void multi_node_sessions_are_revoked_before_reuse(void **state)
     for (uint32_t i = 0; i < limit; i++) {
         bool soon = abandoned_after(fixture, i, SECOND_NS);
         revoked += soon;
-        assert_int_equal(execute_message(fixture, i, TXN_COMMIT, 1), TXN_COMMITTED); /* a transaction in progress may finish */
+        /* a transaction in progress may finish */
+        assert_int_equal(execute_message(fixture, i, TXN_COMMIT, 1), TXN_COMMITTED);
         assert_int_equal(execute_message(fixture, i, TXN_PREPARE, 2), soon ? TXN_NO_SESSION : TXN_PREPARED);
     }
     assert_in_range(revoked, 1, limit / 2);

@@ -58,7 +58,8 @@ static int set_up(void **state)
     static struct snapd snapd;
     struct err err;
     (void)state;
-    config = (struct config){.grid = "test-marker-without-segment", .nodes = NODES, .copies = 1, .journal.mode = CONFIG_JOURNAL_ALWAYS};
+    config = (struct config){
+        .grid = "test-marker-without-segment", .nodes = NODES, .copies = 1, .journal.mode = CONFIG_JOURNAL_ALWAYS};
     snapd.config = &config;
     memset(&fake, 0, sizeof fake);
     memset(fake.connected, true, sizeof fake.connected);
@@ -74,7 +75,9 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
     result.pause_ns = pause_ns;
     result.last_time_ns = fake.last_time_ns[node];
     result.last_shift_ns = fake.last_shift_ns[node];
-    const struct exchange_response response = {.status = MCOMP_OK, .result = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK, .data = data,
+    const struct exchange_response response = {.status = MCOMP_OK,
+                                               .result = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK,
+                                               .data = data,
                                                .bytes = mcomp__snapshot__v1__mark_result__pack(&result, data)};
     const struct peer_call call = fake.last; /* copied, because sending may change fake.last */
     marker_on_response(&marker, node, &call, &response, now_ns);
@@ -172,7 +175,8 @@ static void refusal_costs_nothing(void **state)
     (void)state;
     for (uint64_t now_ns = S; now_ns <= 10 * S; now_ns += S) {
         marker_on_timer(&marker, true, now_ns);
-        answer(1, false, 0, now_ns); /* the node is recovering from a power failure; the next mark must not be delayed */
+        /* the node is recovering from a power failure; the next mark must not be delayed */
+        answer(1, false, 0, now_ns);
         assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
     }
     assert_int_equal(HOLDS, NODES);

@@ -27,7 +27,8 @@ static struct yield_state sample_load(uint64_t server_ns, uint64_t idle)
 
 static uint64_t rest(struct yield_state *yield, uint64_t elapsed_ns)
 {
-    const struct yield_progress progress = {.elapsed_ns = elapsed_ns, .position = SIZE / 2, .size = SIZE, .preserved = SIZE / 2, .limit = SIZE};
+    const struct yield_progress progress = {
+        .elapsed_ns = elapsed_ns, .position = SIZE / 2, .size = SIZE, .preserved = SIZE / 2, .limit = SIZE};
     return yield_pause_ns(yield, &progress);
 }
 
@@ -80,7 +81,8 @@ static void no_back_off_near_preserve_limit(void **state)
 {
     (void)state;
     struct yield_state yield = sample_load(60 * MS, 0);
-    struct yield_progress progress = {.elapsed_ns = 100 * MS, .position = SIZE / 4, .size = SIZE, .preserved = SIZE / 8 + 4096, .limit = SIZE / 2};
+    struct yield_progress progress = {
+        .elapsed_ns = 100 * MS, .position = SIZE / 4, .size = SIZE, .preserved = SIZE / 8 + 4096, .limit = SIZE / 2};
     assert_int_equal(yield_pause_ns(&yield, &progress), 0);
     progress.preserved = SIZE / 8;
     assert_true(yield_pause_ns(&yield, &progress) > 0);
@@ -90,7 +92,8 @@ static void no_back_off_near_preserve_limit(void **state)
     assert_true(yield_pause_ns(&yield, &progress) > 0);
 }
 
-/** Returns true if a capture speeds up in time when `writes` random pages are written per captured page. `limit` is a fraction of SIZE. */
+/** Returns true if a capture speeds up in time when `writes` random pages are written per captured page. `limit` is a
+ *  fraction of SIZE. */
 static bool speeds_up(double writes, double limit)
 {
     uint64_t pages = SIZE / 4096, preserved = 0;
@@ -99,7 +102,10 @@ static bool speeds_up(double writes, double limit)
         untouched *= 1 - 64 * writes / (double)pages;
         whole -= 64 / (double)pages;
         preserved += (uint64_t)(64 * writes * whole * untouched);
-        const struct yield_progress progress = {.position = captured * 4096, .size = SIZE, .preserved = preserved * 4096, .limit = (uint64_t)(SIZE * limit)};
+        const struct yield_progress progress = {.position = captured * 4096,
+                                                .size = SIZE,
+                                                .preserved = preserved * 4096,
+                                                .limit = (uint64_t)(SIZE * limit)};
         if (progress.preserved > progress.limit)
             return false; /* too late */
         if (yield_is_urgent(&progress))
@@ -113,7 +119,8 @@ static void speeds_up_before_preserve_limit_runs_out(void **state)
     (void)state;
     assert_false(speeds_up(0.01, 0.5));
     assert_false(speeds_up(0.8, 0.5));
-    for (unsigned tenths = 16; tenths < 1000; tenths = tenths * 6 / 5) /* from this write rate on, preserving half of the pages is not enough */
+    /* from this write rate on, preserving half of the pages is not enough */
+    for (unsigned tenths = 16; tenths < 1000; tenths = tenths * 6 / 5)
         assert_true(speeds_up(tenths / 10., 0.5));
     assert_false(speeds_up(100, 1));
 }

@@ -17,17 +17,17 @@
 #define FIXTURE_NAME "x" JOURNAL_SUFFIX
 #define FIXTURE_ID 0x1234567u
 
-#define assert_ok(call, err) \
-    do { \
-        if ((call) != MCOMP_OK) \
+#define assert_ok(call, err)                       \
+    do {                                           \
+        if ((call) != MCOMP_OK)                    \
             fail_msg("%s: %s", #call, (err).text); \
     } while (0)
 
 struct fixture {
     char directory[64];
-    char path[96]; /* path of the journal file */
+    char path[96];           /* path of the journal file */
     struct journal *journal; /* NULL while closed */
-    uint8_t *disk; /* durable file contents, as of the last fixture_mark_durable() */
+    uint8_t *disk;           /* durable file contents, as of the last fixture_mark_durable() */
     size_t disk_bytes;
 };
 
@@ -48,7 +48,8 @@ const uint8_t *fixture_records(uint64_t seed, size_t bytes);
 void fixture_append(struct fixture *fixture, uint32_t flags, uint64_t seed, size_t bytes);
 void fixture_sync(struct fixture *fixture);
 
-/** Asserts that the next block has the data of fixture_records(). fixture_expect_end() asserts that no block is left. */
+/** Asserts that the next block has the data of fixture_records(). fixture_expect_end() asserts that no block is
+ *  left. */
 void fixture_expect(struct fixture *fixture, uint64_t seed, size_t bytes);
 void fixture_expect_end(struct fixture *fixture);
 
@@ -58,7 +59,8 @@ void fixture_write_file(const struct fixture *fixture, const uint8_t *content, s
 
 /** Treats everything written so far as durable. */
 void fixture_mark_durable(struct fixture *fixture);
-/** Simulates power loss: each sector changed since fixture_mark_durable() ends up old, new or, rarely, zeroed. The journal must be closed. */
+/** Simulates power loss: each sector changed since fixture_mark_durable() ends up old, new or, rarely, zeroed. The
+ *  journal must be closed. */
 void fixture_cut_power(struct fixture *fixture, uint64_t *seed);
 
 #endif

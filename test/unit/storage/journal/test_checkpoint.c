@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An unfinished checkpoint can be resumed after a kill or a power cut, and never claims a stripe whose block is missing. */
+/* An unfinished checkpoint can be resumed after a kill or a power cut, and never claims a stripe whose block is
+ * missing. */
 #include "journal_fixture.h"
 #include "storage/journal/checkpoint.h"
 
@@ -102,7 +103,8 @@ static void test_power_cuts_skip_no_stripe(void **state)
         fixture_cut_power(fixture, &seed);
         restart_with_replay(fixture);
         assert_true(journal_checkpoint_get(fixture->journal, &begin, &stripe));
-        assert_in_range(stripe, 2, (journal_next_location(fixture->journal)->position - begin.position) / STRIPE_RECORD_BYTES);
+        assert_in_range(stripe, 2,
+                        (journal_next_location(fixture->journal)->position - begin.position) / STRIPE_RECORD_BYTES);
         fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, 99, 8);
         complete_checkpoint(fixture);
     }

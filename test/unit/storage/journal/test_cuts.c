@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Journal recovery after power loss or SIGKILL: all synced blocks survive, in order and without gaps, and no stale block appears. */
+/** Journal recovery after power loss or SIGKILL: all synced blocks survive, in order and without gaps, and no stale
+ *  block appears. */
 #include "journal_fixture.h"
 
 #include <stdio.h>
@@ -11,7 +12,8 @@
 
 /* ---- finding the end of the journal ---- */
 
-/* Reads the journal and returns the number of blocks. The first `synced` blocks must be present; the later ones may follow, in order. */
+/* Reads the journal and returns the number of blocks. The first `synced` blocks must be present; the later ones may
+ * follow, in order. */
 static unsigned read_blocks(struct fixture *fixture, const size_t *bytes, unsigned synced, unsigned all)
 {
     struct journal_block block;
@@ -118,7 +120,8 @@ static void corruption_is_not_mistaken_for_the_end(void **state)
     free(now);
 }
 
-/* Power loss tears the header page being written. The other page has the old header, or the new one if it was written first. */
+/* Power loss tears the header page being written. The other page has the old header, or the new one if it was written
+ * first. */
 static void torn_header_falls_back_to_other_page(void **state)
 {
     struct fixture *fixture = *state;
@@ -160,8 +163,8 @@ struct model {
     uint64_t random;
     struct block block[BLOCKS_MAX]; /* blocks since the current base */
     unsigned count, synced;         /* number of blocks appended, and synced */
-    unsigned guaranteed;              /* like `synced`, but excludes blocks after a FILL that has no FULL yet */
-    struct journal_location begin;     /* start of the base in progress; offset 0 if there is none */
+    unsigned guaranteed;            /* like `synced`, but excludes blocks after a FILL that has no FULL yet */
+    struct journal_location begin;  /* start of the base in progress; offset 0 if there is none */
     unsigned begin_at;              /* index of that base's first block */
     unsigned cuts, kills, bases;
 };
@@ -179,9 +182,12 @@ static void append(struct model *model, uint32_t flags)
     struct block *block = &model->block[model->count];
     struct err err;
     uint64_t size = fixture_random(&model->random) % 100;
-    *block = (struct block){.seed = fixture_random(&model->random) >> 8, .position = journal_next_location(model->fixture->journal)->position, .flags = flags};
+    *block = (struct block){.seed = fixture_random(&model->random) >> 8,
+                            .position = journal_next_location(model->fixture->journal)->position,
+                            .flags = flags};
     block->bytes = fixture_random(&model->random) % (size < 60 ? 500 : size < 98 ? 9000 : 200000) / 8 * 8;
-    enum mcomp_status code = journal_append(model->fixture->journal, flags, fixture_records(block->seed, block->bytes), block->bytes, &err);
+    enum mcomp_status code =
+        journal_append(model->fixture->journal, flags, fixture_records(block->seed, block->bytes), block->bytes, &err);
     assert_true(code == MCOMP_OK || (code == MCOMP_RESOURCE_EXHAUSTED && err.sys_errno == 0));
     model->count += code == MCOMP_OK;
 }
@@ -283,7 +289,8 @@ static void cut_power(struct model *model)
 static void run_random_step(struct model *model)
 {
     uint64_t what = fixture_random(&model->random) % 100;
-    bool full = model->count + 10 > BLOCKS_MAX || journal_free_bytes(model->fixture->journal) < journal_bytes(model->fixture->journal) / 2,
+    bool full = model->count + 10 > BLOCKS_MAX ||
+                journal_free_bytes(model->fixture->journal) < journal_bytes(model->fixture->journal) / 2,
          open = is_in_gap(model);
     if (what < 3) {
         cut_power(model);
@@ -323,8 +330,8 @@ static void synced_blocks_survive_power_loss_and_kills(void **state)
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
-    const struct CMUnitTest tests[] = {TEST(replay_stops_before_unwritten_sectors),
-                                       TEST(corruption_is_not_mistaken_for_the_end), TEST(torn_header_falls_back_to_other_page),
-                                       TEST(synced_blocks_survive_power_loss_and_kills)};
+    const struct CMUnitTest tests[] = {
+        TEST(replay_stops_before_unwritten_sectors), TEST(corruption_is_not_mistaken_for_the_end),
+        TEST(torn_header_falls_back_to_other_page), TEST(synced_blocks_survive_power_loss_and_kills)};
     return cmocka_run_group_tests_name("journal-cuts", tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Damaged journals: a reader gets all synced records or an error, the file stays untouched, and salvage yields an exact prefix. */
+/** Damaged journals: a reader gets all synced records or an error, the file stays untouched, and salvage yields an
+ *  exact prefix. */
 #include "journal_fixture.h"
 
 #include <stdlib.h>
@@ -71,7 +72,8 @@ static void write_history(struct fixture *fixture, struct history *history, unsi
 }
 
 /** Reads a journal and checks each block against the history. *position is the end of the last block. */
-static enum mcomp_status replay(const struct fixture *fixture, const char *name, const struct history *history, uint64_t *position)
+static enum mcomp_status replay(const struct fixture *fixture, const char *name, const struct history *history,
+                                uint64_t *position)
 {
     struct journal *journal;
     struct journal_block block;
@@ -97,7 +99,8 @@ static enum mcomp_status replay(const struct fixture *fixture, const char *name,
 /** Applies one random corruption to `content`. Returns the new file size. */
 static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed)
 {
-    size_t at = fixture_random(seed) % (fixture_random(seed) % 8 ? used : JOURNAL_FIRST_BLOCK_AT), sector = at / SECTOR * SECTOR;
+    size_t at = fixture_random(seed) % (fixture_random(seed) % 8 ? used : JOURNAL_FIRST_BLOCK_AT),
+           sector = at / SECTOR * SECTOR;
     switch (fixture_random(seed) % 6) {
     case 0:
         content[at] ^= (uint8_t)(1u << fixture_random(seed) % 8);
@@ -106,7 +109,8 @@ static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed
         memset(content + sector, 0, SECTOR);
         return bytes;
     case 2: /* a misdirected write */
-        memmove(content + at / JOURNAL_PAGE * JOURNAL_PAGE, content + fixture_random(seed) % used / JOURNAL_PAGE * JOURNAL_PAGE, JOURNAL_PAGE);
+        memmove(content + at / JOURNAL_PAGE * JOURNAL_PAGE,
+                content + fixture_random(seed) % used / JOURNAL_PAGE * JOURNAL_PAGE, JOURNAL_PAGE);
         return bytes;
     case 3: /* an unfinished copy into a preallocated file */
         memset(content + at, 0, bytes - at);
@@ -241,7 +245,8 @@ static void old_format_opens_and_damage_is_detected(void **state)
     fixture_write_file(fixture, content, bytes);
     assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_OK);
     assert_int_equal(position, history.position[history.count]);
-    for (size_t size = JOURNAL_FIRST_BLOCK_AT; size < JOURNAL_FIRST_BLOCK_AT + history.count * JOURNAL_PAGE; size += JOURNAL_PAGE) {
+    for (size_t size = JOURNAL_FIRST_BLOCK_AT; size < JOURNAL_FIRST_BLOCK_AT + history.count * JOURNAL_PAGE;
+         size += JOURNAL_PAGE) {
         fixture_write_file(fixture, content, size);
         assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_DATA_LOSS);
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Journal I/O with a full disk, I/O errors, EINTR and short transfers. The linker wraps the system calls to inject the faults. */
+/** Journal I/O with a full disk, I/O errors, EINTR and short transfers. The linker wraps the system calls to inject the
+ *  faults. */
 #include "journal_fixture.h"
 
 #include <errno.h>
@@ -18,10 +19,10 @@ int __real_posix_fallocate(int fd, off_t offset, off_t bytes);
 int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes);
 
 static struct {
-    uint64_t seed;     /* if not 0, inject EINTR and short transfers at random */
-    int calls_left;    /* writes and syncs that succeed before one fails; -1 for no failure */
+    uint64_t seed;  /* if not 0, inject EINTR and short transfers at random */
+    int calls_left; /* writes and syncs that succeed before one fails; -1 for no failure */
     int reason;
-    int read_errno;    /* errno for pread(), or 0 to succeed */
+    int read_errno; /* errno for pread(), or 0 to succeed */
     int allocate_errno;
 } fault;
 
@@ -80,7 +81,9 @@ int __wrap_fdatasync(int fd)
 
 int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes)
 {
-    return inject_eintr() ? EINTR : fault.allocate_errno ? fault.allocate_errno : __real_posix_fallocate(fd, offset, bytes);
+    return inject_eintr()         ? EINTR
+           : fault.allocate_errno ? fault.allocate_errno
+                                  : __real_posix_fallocate(fd, offset, bytes);
 }
 
 static void interrupted_calls_are_retried(void **state)
@@ -182,7 +185,8 @@ static void disk_full_error_reports_required_size(void **state)
     struct err err;
     char name[300];
     fault.allocate_errno = ENOSPC;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &info, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &info, &err),
+                     MCOMP_RESOURCE_EXHAUSTED);
     assert_non_null(strstr(err.text, "needs 5242880 bytes"));
     snprintf(name, sizeof name, "%s/other.new", fixture->directory);
     assert_int_not_equal(access(name, F_OK), 0);
@@ -199,7 +203,8 @@ static void free_space_is_checked_before_allocating(void **state)
     struct journal *journal;
     struct err err;
     fault.allocate_errno = EIO;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &info, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &info, &err),
+                     MCOMP_RESOURCE_EXHAUSTED);
     assert_int_equal(journal_resize(fixture->journal, UINT64_C(1) << 60, &err), MCOMP_RESOURCE_EXHAUSTED);
 }
 
@@ -207,9 +212,9 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
     const struct CMUnitTest tests[] = {
-        TEST(interrupted_calls_are_retried),        TEST(records_are_written_again_after_an_error), TEST(header_is_intact_after_write_error),
-        TEST(read_error_is_not_mistaken_for_the_end), TEST(disk_full_error_reports_required_size),
-        TEST(free_space_is_checked_before_allocating),
+        TEST(interrupted_calls_are_retried),         TEST(records_are_written_again_after_an_error),
+        TEST(header_is_intact_after_write_error),    TEST(read_error_is_not_mistaken_for_the_end),
+        TEST(disk_full_error_reports_required_size), TEST(free_space_is_checked_before_allocating),
     };
     return cmocka_run_group_tests_name("journal-faults", tests, NULL, NULL);
 }

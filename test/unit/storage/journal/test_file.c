@@ -19,7 +19,8 @@ static void appended_blocks_are_read_back(void **state)
     fixture_sync(fixture);
     assert_int_equal(journal_next_location(fixture->journal)->position, 8 + 3968 + 3976 + 300000 + 64 + 16);
     fixture_close(fixture);
-    assert_true(stat(fixture->path, &st) == 0 && (st.st_mode & 0777) == 0600 && (uint64_t)st.st_size == JOURNAL_BYTES_MIN);
+    assert_true(stat(fixture->path, &st) == 0 && (st.st_mode & 0777) == 0600 &&
+                (uint64_t)st.st_size == JOURNAL_BYTES_MIN);
     for (unsigned pass = 0; pass < 2; pass++) { /* new blocks are appended after those that were read */
         fixture_open(fixture);
         assert_int_equal(journal_get_info(fixture->journal)->bytes_id, 7);
@@ -119,7 +120,8 @@ static void incomplete_base_is_data_loss(void **state)
     info.base_end = info.base.position + 208;
     fixture_append(fixture, 0, 2, 104);
     fixture_sync(fixture);
-    assert_ok(journal_write_info(fixture->journal, &info, &err), err); /* a real server writes the header only once the base is complete */
+    /* a real server writes the header only once the base is complete */
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     fixture_close(fixture);
     fixture_open(fixture);
     fixture_expect(fixture, 2, 104);

@@ -28,7 +28,8 @@ static uint64_t write_base(struct fixture *fixture, uint64_t seed)
     info.base_end = info.base.position + BASE;
     fixture_append(fixture, 0, seed, BASE);
     fixture_sync(fixture);
-    const struct journal_checkpoint start = {.base = info.base, .end = info.base_end, .since_ns = now(), .served_ns = now()};
+    const struct journal_checkpoint start = {
+        .base = info.base, .end = info.base_end, .since_ns = now(), .served_ns = now()};
     journal_info_add_base(&info, &start);
     assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     return start.served_ns;
@@ -87,7 +88,8 @@ static void reader_sees_blocks_up_to_requested_time(void **state)
         expect_end(past);
         journal_close(past);
     }
-    assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, before_ns, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, before_ns, &err),
+                     MCOMP_OUT_OF_RANGE);
     assert_non_null(strstr(err.text, "has had all data since"));
 }
 
@@ -143,11 +145,13 @@ static void old_bases_are_readable_until_overwritten(void **state)
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, seed++, OTHER);
         fixture_sync(fixture);
-        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err),
+                  err);
         for (unsigned i = 0; i <= lap; i++) {
             struct journal *past;
             if (since_ns[i] < seen_ns) {
-                assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, since_ns[i], &err), MCOMP_OUT_OF_RANGE);
+                assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, since_ns[i], &err),
+                                 MCOMP_OUT_OF_RANGE);
                 assert_non_null(strstr(err.text, "A larger journal_size keeps more"));
                 refused++;
                 continue;
@@ -195,7 +199,8 @@ static void append_marked(struct fixture *fixture, uint64_t seed, struct journal
     fixture_append(fixture, 0, seed, 800);
 }
 
-static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64_t expected_ns, uint64_t base, size_t bytes)
+static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64_t expected_ns, uint64_t base,
+                        size_t bytes)
 {
     struct journal *past;
     struct journal_mark found;
@@ -203,7 +208,8 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     struct err err;
     size_t seen = 0;
     bool is_final;
-    assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
+    assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err),
+              err);
     assert_int_equal(found.last_ns, expected_ns);
     expect_block(past, base, BASE);
     for (bool end = false; !end;) {
@@ -232,7 +238,9 @@ static void reading_to_mark_returns_earlier_records(void **state)
     expect_mark(fixture, t + 29, t + 20, 100, 1200);
     expect_mark(fixture, t + 40, t + 40, 100, 2400);
     expect_mark(fixture, t + 999, t + 50, 100, 2400);
-    assert_int_equal(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(
+        journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err),
+        MCOMP_OUT_OF_RANGE);
     uint64_t since_ns = write_base(fixture, 101);
     fixture_append(fixture, 0, 5, 800);
     fixture_sync(fixture);
@@ -248,7 +256,8 @@ static void newest_marks_are_listed_for_recovery(void **state)
     struct err err;
     uint64_t age_ns;
     uint32_t count;
-    assert_int_equal(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err),
+                     MCOMP_NOT_FOUND);
     write_base(fixture, 100);
     uint64_t begin = journal_next_location(fixture->journal)->position;
     for (uint32_t i = 1; i <= 2 * JOURNAL_LISTED_MARKS; i++) /* each mark points to the start of its block */
@@ -281,7 +290,8 @@ static void newest_marks_are_listed_for_recovery(void **state)
     }
 }
 
-/** A long block makes the writer wrap around early. A base near the end of the file then survives, but the records after it do not. */
+/** A long block makes the writer wrap around early. A base near the end of the file then survives, but the records
+ *  after it do not. */
 static void base_that_the_writer_skipped_is_not_offered(void **state)
 {
     struct fixture *fixture = *state;
@@ -299,7 +309,8 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
         fixture_append(fixture, 0, 3, 5 * BASE);
         fixture_sync(fixture);
         assert_true(journal_next_location(fixture->journal)->offset < end / 2);
-        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err),
+                  err);
         assert_int_equal(seen_ns, middle_ns);
     }
 }
@@ -351,7 +362,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(base_that_the_writer_skipped_is_not_offered, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(blocks_written_during_restore_do_not_count_as_lost, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(blocks_written_during_restore_do_not_count_as_lost, fixture_setup,
+                                        fixture_teardown),
         cmocka_unit_test_setup_teardown(disabled_journal_rejects_later_times, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(reader_sees_blocks_up_to_requested_time, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(time_in_gap_returns_state_before_gap, fixture_setup, fixture_teardown),

@@ -22,7 +22,9 @@ static uint64_t resolve(const struct timeline *timeline, int64_t utc_s, bool rel
 {
     const struct timeline_query query = {.utc_ns = T0 + (uint64_t)utc_s * S, .relative = relative};
     uint64_t steady_ns;
-    return timeline_resolve(timeline, query, T0 + (uint64_t)now_s * S, &steady_ns, &err) == MCOMP_OK ? (steady_ns - T0) / S : REFUSED;
+    return timeline_resolve(timeline, query, T0 + (uint64_t)now_s * S, &steady_ns, &err) == MCOMP_OK
+               ? (steady_ns - T0) / S
+               : REFUSED;
 }
 
 /** At steady time `now_s`, the wall clock is `ahead_s` ahead of the steady one. */
@@ -75,7 +77,8 @@ static void clock_that_boots_an_hour_ahead_makes_nothing_ambiguous(void **state)
     assert_int_equal(resolve(&timeline, 900, true, 1300), 900);
 }
 
-/** A time resolves only to the second at which the clock showed it, and every time since timeline_earliest_resolvable() does resolve. */
+/** A time resolves only to the second at which the clock showed it, and every time since timeline_earliest_resolvable()
+ *  does resolve. */
 static void random_clock_steps_never_resolve_wrongly(void **state)
 {
     enum { SECONDS = 600 };
@@ -90,7 +93,10 @@ static void random_clock_steps_never_resolve_wrongly(void **state)
         }
         int64_t now_s = wall_s[SECONDS - 1];
         uint64_t since_ns = timeline_earliest_resolvable(&timeline, T0, T0 + (uint64_t)now_s * S);
-        for (uint64_t s = timeline.span[TIMELINE_SPANS - 1].from_ns ? (timeline.span[TIMELINE_SPANS - 1].from_ns - T0) / S + 1 : 0; s < SECONDS; s++) {
+        for (uint64_t s = timeline.span[TIMELINE_SPANS - 1].from_ns
+                              ? (timeline.span[TIMELINE_SPANS - 1].from_ns - T0) / S + 1
+                              : 0;
+             s < SECONDS; s++) {
             uint64_t found = resolve(&timeline, wall_s[s], false, now_s);
             assert_true(found == s || found == REFUSED);
             assert_int_equal(resolve(&timeline, now_s - (SECONDS - 1 - (int64_t)s), true, now_s), s);

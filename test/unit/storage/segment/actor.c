@@ -8,7 +8,8 @@
 #include "storage/segment/txn/multi_stripe_step.h"
 #include "txn.h"
 
-#define LONG_BYTES (UINT64_C(150) << 10) /* the lane record is too long for the units, so it goes to the overflow area */
+/* the lane record is too long for the units, so it goes to the overflow area */
+#define LONG_BYTES (UINT64_C(150) << 10)
 
 uint8_t actor_data[FIXTURE_REDO_BYTES];
 
@@ -39,13 +40,16 @@ static void do_random_write(struct actor *actor)
         outcome = segment_add(actor->segment, actor->writer, actor_random(actor, FIXTURE_BYTES - 8), 3, &found, true);
         break;
     case 1:
-        outcome = segment_cas(actor->segment, actor->writer, actor_random(actor, 64) * 8, 0, actor_random(actor, 99), &found, true);
+        outcome = segment_cas(actor->segment, actor->writer, actor_random(actor, 64) * 8, 0, actor_random(actor, 99),
+                              &found, true);
         break;
     case 2:
-        outcome = segment_write(actor->segment, actor->writer, actor_random(actor, FIXTURE_BYTES / 8) * 8, 8, actor_data + actor_random(actor, 1000), true);
+        outcome = segment_write(actor->segment, actor->writer, actor_random(actor, FIXTURE_BYTES / 8) * 8, 8,
+                                actor_data + actor_random(actor, 1000), true);
         break;
     default:
-        outcome = segment_write(actor->segment, actor->writer, offset, length, actor_data + actor_random(actor, 1000), true);
+        outcome =
+            segment_write(actor->segment, actor->writer, offset, length, actor_data + actor_random(actor, 1000), true);
     }
     MC_ASSERT(outcome == SEGMENT_DONE || outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN);
 }
@@ -53,11 +57,16 @@ static void do_random_write(struct actor *actor)
 /* Executes or prepares a random transaction. Some are long, and some fail their compare. */
 static void start_transaction(struct actor *actor)
 {
-    uint64_t length, offset = pick_range(actor, &length), read = actor_random(actor, 20) == 0 ? LONG_BYTES : actor_random(actor, 600);
+    uint64_t length, offset = pick_range(actor, &length),
+                     read = actor_random(actor, 20) == 0 ? LONG_BYTES : actor_random(actor, 600);
     bool first = offset >= FIXTURE_BYTES / 2;
-    struct txn_item list[] = {COMPARE(8, actor_random(actor, 10) == 0, "?"), READ(actor_random(actor, FIXTURE_BYTES - read), read),
-                              WRITE(offset, length, actor_data), ADD(first ? 16 : FIXTURE_BYTES - 24, 5)};
-    struct segment_items items = {.items = list, .count = actor_random(actor, 8) == 0 ? 2 : first || offset + length < FIXTURE_BYTES - 24 ? 4 : 3,
+    struct txn_item list[] = {COMPARE(8, actor_random(actor, 10) == 0, "?"),
+                              READ(actor_random(actor, FIXTURE_BYTES - read), read), WRITE(offset, length, actor_data),
+                              ADD(first ? 16 : FIXTURE_BYTES - 24, 5)};
+    struct segment_items items = {.items = list,
+                                  .count = actor_random(actor, 8) == 0                     ? 2
+                                           : first || offset + length < FIXTURE_BYTES - 24 ? 4
+                                                                                           : 3,
                                   .answer = actor->answer};
     struct lane_view view;
     if (actor_random(actor, 2) == 0) {
@@ -79,8 +88,10 @@ static void do_fast_step(struct actor *actor)
     struct fast_step step;
     for (uint32_t i = 0; i < count; i++)
         stores[i] = (struct step_store){stripe + i * 4 * PAGE_BYTES + actor_random(actor, 2 * PAGE_BYTES),
-                                        1 + actor_random(actor, FAST_STORE_BYTES_MAX / FAST_STORES_MAX), actor_data + actor_random(actor, 1000)};
-    memcpy(reply, actor_data + actor_random(actor, 1000), actor_random(actor, 4) == 0 ? sizeof reply : actor_random(actor, sizeof reply / 2));
+                                        1 + actor_random(actor, FAST_STORE_BYTES_MAX / FAST_STORES_MAX),
+                                        actor_data + actor_random(actor, 1000)};
+    memcpy(reply, actor_data + actor_random(actor, 1000),
+           actor_random(actor, 4) == 0 ? sizeof reply : actor_random(actor, sizeof reply / 2));
     segment_session_lock(actor->segment, actor->id.session);
     if (fast_step_is_new(actor->segment, &actor->id) && fast_step_begin(&step, actor->segment, actor->writer, stripe)) {
         if (actor_random(actor, 4) == 0) {
@@ -101,11 +112,14 @@ static void do_multi_stripe_step(struct actor *actor)
     struct step_store stores[2];
     struct multi_stripe_step step;
     for (uint32_t i = 0; i < 2; i++)
-        stores[i] = (struct step_store){i * half + actor_random(actor, half - 2000), 1 + actor_random(actor, 2000), actor_data + actor_random(actor, 1000)};
+        stores[i] = (struct step_store){i * half + actor_random(actor, half - 2000), 1 + actor_random(actor, 2000),
+                                        actor_data + actor_random(actor, 1000)};
     segment_session_lock(actor->segment, actor->id.session);
     if (fast_step_is_new(actor->segment, &actor->id) && multi_stripe_begin(&step, actor->segment, actor->writer)) {
-        if (multi_stripe_lock(&step, stores[1].offset, stores[1].length) && multi_stripe_lock(&step, stores[0].offset, stores[0].length) &&
-            multi_stripe_commit(&step, &actor->id, stores, 2, actor_data + actor_random(actor, 1000), 1 + (uint32_t)actor_random(actor, 600)))
+        if (multi_stripe_lock(&step, stores[1].offset, stores[1].length) &&
+            multi_stripe_lock(&step, stores[0].offset, stores[0].length) &&
+            multi_stripe_commit(&step, &actor->id, stores, 2, actor_data + actor_random(actor, 1000),
+                                1 + (uint32_t)actor_random(actor, 600)))
             actor->id.sequence++;
         multi_stripe_end(&step);
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An actor is a test thread that applies random operations to a segment, as server threads do: writes, adds, CAS, transactions and session changes. */
+/** An actor is a test thread that applies random operations to a segment, as server threads do: writes, adds, CAS,
+ *  transactions and session changes. */
 #ifndef TEST_SEGMENT_ACTOR_H
 #define TEST_SEGMENT_ACTOR_H
 

@@ -45,7 +45,8 @@ int follower_teardown(void **state)
     struct err err;
     segment_close(follower->copy);
     free(follower);
-    return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) | fixture_teardown((void **)&fixture);
+    return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) |
+           fixture_teardown((void **)&fixture);
 }
 
 bool follower_consume(struct follower *follower, size_t max_bytes)
@@ -144,7 +145,8 @@ static void assert_lane(const struct follower *follower, uint64_t number)
     assert_true(lane_body_bytes(&body) == lane_body_bytes(&body_copied) && body.lock_count == body_copied.lock_count);
     if (body.page != OVERFLOW_NONE && overflow_at(&original->overflow, body.page)->reply_evicted)
         return;
-    assert_memory_equal(body.participants, body_copied.participants, body.participant_count * sizeof *body.participants);
+    assert_memory_equal(body.participants, body_copied.participants,
+                        body.participant_count * sizeof *body.participants);
     assert_memory_equal(body.locks, body_copied.locks, body.lock_count * sizeof *body.locks);
     assert_memory_equal(body.answer, body_copied.answer, body.answer_bytes);
     if (body.redo)
@@ -165,7 +167,8 @@ static void assert_section(const struct follower *follower, enum layout_kind kin
 {
     const struct segment *segment = follower->fixture->segment;
     uint64_t bytes;
-    const uint8_t *original = section_start(segment, kind, &bytes), *copied = section_start(follower->copy, kind, &bytes);
+    const uint8_t *original = section_start(segment, kind, &bytes),
+                  *copied = section_start(follower->copy, kind, &bytes);
     for (uint64_t i = 0; i < bytes; i++)
         if (original[i] != copied[i])
             fail_msg("byte %lu of section %d is %u, in the copy %u", (unsigned long)i, kind, original[i], copied[i]);
@@ -198,7 +201,8 @@ void follower_assert_equal(struct follower *follower)
     if (!follower->was_corrupted)
         assert_section(follower, LAYOUT_TRANSACTIONS);
     for (uint32_t i = CHANGE_ROUND; i <= CHANGE_OWNER; i++)
-        assert_memory_equal((const uint8_t *)original + change_fields[i].offset, (const uint8_t *)copied + change_fields[i].offset, change_fields[i].bytes);
+        assert_memory_equal((const uint8_t *)original + change_fields[i].offset,
+                            (const uint8_t *)copied + change_fields[i].offset, change_fields[i].bytes);
     assert_int_equal(original->cap_word >> 1, copied->cap_word >> 1);
     assert_int_equal(copied->cap_word & 1, 0);
     assert_int_equal(copied->copy.bytes_id, original->fixed.id);

@@ -15,10 +15,10 @@ struct follower {
     struct segment_options options; /* options of the copy, which belongs to the node's second process */
     struct segment *copy;
     _Atomic uint64_t applied;
-    _Atomic bool drain; /* tells follower_main() to exit once all records are applied */
-    _Atomic bool stop; /* tells follower_main() to exit immediately */
+    _Atomic bool drain;                        /* tells follower_main() to exit once all records are applied */
+    _Atomic bool stop;                         /* tells follower_main() to exit immediately */
     _Atomic bool differs[FIXTURE_STRIPES + 1]; /* stripes whose checksum differed in the copy */
-    bool was_corrupted; /* if true, unused bytes of the copy may differ */
+    bool was_corrupted;                        /* if true, unused bytes of the copy may differ */
 };
 
 int follower_setup(void **state);
@@ -38,7 +38,8 @@ void follower_resync(struct follower *follower);
 /** Asserts that the copy equals the segment, except for state that is private to a server. */
 void follower_assert_equal(struct follower *follower);
 
-/** Opens the copy as a server does on takeover, then restores its previous contents. Returns the number of prepared transactions in it. */
+/** Opens the copy as a server does on takeover, then restores its previous contents. Returns the number of prepared
+ *  transactions in it. */
 uint32_t follower_check_takeover(struct follower *follower);
 /** Asserts that a server cannot take over the copy in its current state. */
 void follower_assert_takeover_fails(struct follower *follower);

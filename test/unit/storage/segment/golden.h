@@ -5,7 +5,8 @@
 
 #include "fixture.h"
 
-/** Installs the golden segment in place of the fixture's, which must be closed. Returns its header, mapped with fixture_map(). */
+/** Installs the golden segment in place of the fixture's, which must be closed. Returns its header, mapped with
+ *  fixture_map(). */
 struct layout_header *golden_load(struct fixture *fixture);
 /** Asserts that the open segment has all the golden data, including the two writes that the kill interrupted. */
 void golden_assert_intact(struct fixture *fixture);

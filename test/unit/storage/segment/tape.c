@@ -164,13 +164,15 @@ static void assert_past(const struct tape *tape)
         fail_msg("%s", err.text);
     assert_memory_equal(past.arg, segment->bytes, past.size);
     bool is_at_mark = atomic_load(&segment->header->restore_file) == SEGMENT_RESTORE_JOURNAL;
-    assert_int_equal(past_segment_is_consistent(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
+    assert_int_equal(past_segment_is_consistent(&past),
+                     atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
     free(past.arg);
 }
 
 void tape_assert_replay(struct tape *tape)
 {
-    struct follower follower = {.fixture = tape->fixture, .options = tape->fixture->options, .applied = tape->end, .was_corrupted = true};
+    struct follower follower = {
+        .fixture = tape->fixture, .options = tape->fixture->options, .applied = tape->end, .was_corrupted = true};
     struct err err;
     tape_consume(tape);
     atomic_store(&follower.applied, tape->end);
@@ -178,7 +180,8 @@ void tape_assert_replay(struct tape *tape)
     follower.options.redo_bytes = changes_record_max(FIXTURE_REDO_BYTES);
     assert_int_equal(segment_open(&follower.copy, &follower.options, &err), MCOMP_OK);
     segment_follow(follower.copy, FOLLOWER_EPOCH, tape->first);
-    if (segment_apply(follower.copy, FOLLOWER_EPOCH, tape->first, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
+    if (segment_apply(follower.copy, FOLLOWER_EPOCH, tape->first, tape->records, tape->end - tape->first, &err) !=
+        MCOMP_OK)
         fail_msg("%s", err.text);
     follower_assert_equal(&follower);
     assert_past(tape);

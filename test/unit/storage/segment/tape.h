@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Test fixture: a segment with an in-memory journal (the tape), for killing servers and rebuilding the segment by replay. */
+/** Test fixture: a segment with an in-memory journal (the tape), for killing servers and rebuilding the segment by
+ *  replay. */
 #ifndef TEST_SEGMENT_TAPE_H
 #define TEST_SEGMENT_TAPE_H
 
@@ -12,10 +13,10 @@
 
 struct tape {
     struct fixture *fixture;
-    uint8_t *records;   /* the journal's records; owned */
-    uint64_t first;     /* position of the first record, where the base starts */
-    uint64_t end;       /* position after the last record */
-    uint64_t synced;    /* records before this position count as durable */
+    uint8_t *records;         /* the journal's records; owned */
+    uint64_t first;           /* position of the first record, where the base starts */
+    uint64_t end;             /* position after the last record */
+    uint64_t synced;          /* records before this position count as durable */
     uint64_t ends[TAPE_ENDS]; /* ring of recent record boundaries; the newest is at (end_count - 1) % TAPE_ENDS */
     uint64_t end_count;
     pthread_t consumer;
@@ -44,7 +45,8 @@ static inline void tape_compact(struct tape *tape)
     tape_discard_before(tape, tape_write_base(tape));
 }
 
-/** Opens the segment as the next server would after a close or a kill, dropping unsynced records. Returns the number of stripes missing from the journal. */
+/** Opens the segment as the next server would after a close or a kill, dropping unsynced records. Returns the number of
+ *  stripes missing from the journal. */
 uint32_t tape_open(struct tape *tape);
 /** Records everything that is missing from the journal. */
 void tape_fill_gap(struct tape *tape);

@@ -71,6 +71,7 @@ static void misuse_fails_an_assertion(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(misuse_fails_an_assertion, fixture_setup_open, fixture_teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(misuse_fails_an_assertion, fixture_setup_open, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

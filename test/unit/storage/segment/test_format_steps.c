@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Kills a server at every store to shared memory during an upgrade from the format of release 0.1, and during a downgrade. */
+/** Kills a server at every store to shared memory during an upgrade from the format of release 0.1, and during a
+ *  downgrade. */
 #include <unistd.h>
 
 #include "golden.h"
@@ -35,19 +36,25 @@ static void watch(const struct fixture *fixture)
     for (size_t i = 0; i < sizeof offsets / sizeof offsets[0]; i++)
         stepper_watch(fixture_data(fixture) + offsets[i], 1024);
     for (uint32_t session = 0; session < 4; session++)
-        stepper_watch(fixture->map + layout_section(header->fixed.section, header->fixed.section_count, LAYOUT_TRANSACTIONS)->offset +
-                          session * sizeof(struct layout_session), 128);
+        stepper_watch(
+            fixture->map +
+                layout_section(header->fixed.section, header->fixed.section_count, LAYOUT_TRANSACTIONS)->offset +
+                session * sizeof(struct layout_session),
+            128);
 }
 
-/* Returns true if a server of release 0.1 would find the header valid or too new, rather than corrupt. It checks the version first. */
+/* Returns true if a server of release 0.1 would find the header valid or too new, rather than corrupt. It checks the
+ * version first. */
 static bool is_valid_or_newer_for_old_server(const struct layout_header *header)
 {
     struct layout_fixed sealed = header->fixed;
     layout_seal(&sealed);
-    return header->fixed.version == LAYOUT_VERSION || (header->fixed.version == LAYOUT_VERSION_OLD && sealed.checksum == header->fixed.checksum);
+    return header->fixed.version == LAYOUT_VERSION ||
+           (header->fixed.version == LAYOUT_VERSION_OLD && sealed.checksum == header->fixed.checksum);
 }
 
-/* Checks what lock-free readers rely on: sequences never decrease, and the stripes of the prepared transaction always stay marked. */
+/* Checks what lock-free readers rely on: sequences never decrease, and the stripes of the prepared transaction always
+ * stay marked. */
 static void check_sequences(const struct fixture *fixture, uint64_t last[5])
 {
     const struct stripe *stripes = fixture_stripes(fixture);
@@ -90,7 +97,8 @@ static void next_server_completes_interrupted_upgrade(void **state)
         check_sequences(fixture, sequences);
         check_next_server(fixture);
     }
-    print_message("upgrade: killed at %zu points, %zu before the format changed, %zu in the middle of that\n", states, old, between);
+    print_message("upgrade: killed at %zu points, %zu before the format changed, %zu in the middle of that\n", states,
+                  old, between);
     assert_true(old >= 15 && between == 1 && states > old + 10);
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Allocating and prefaulting large segments: memory is allocated once, and pages are mapped in the background while the segment is in use. */
+/** Allocating and prefaulting large segments: memory is allocated once, and pages are mapped in the background while
+ *  the segment is in use. */
 #include "fixture.h"
 
 #include <errno.h>
@@ -88,7 +89,8 @@ static void new_memory_consists_of_huge_pages(void **state)
     char path[128];
     fixture_needs_populate();
     fixture_open(fixture);
-    for (int i = 0; sum_smaps_field(fixture, "ShmemPmdMapped:") == 0; i++) { /* the kernel may have been out of huge pages */
+    /* the kernel may have been out of huge pages */
+    for (int i = 0; sum_smaps_field(fixture, "ShmemPmdMapped:") == 0; i++) {
         if (!has_huge_page())
             skip();
         assert_true(i < TRIES);
@@ -192,7 +194,8 @@ static void unbacked_page_does_not_crash_thread(void **state)
     close(fd);
 }
 
-/** A segment rebuilt from a journal is fully allocated too, but writing through the descriptor saves the kernel from zeroing the pages first. */
+/** A segment rebuilt from a journal is fully allocated too, but writing through the descriptor saves the kernel from
+ *  zeroing the pages first. */
 static void memory_can_be_filled_without_being_mapped(void **state)
 {
     struct fixture *fixture = *state;

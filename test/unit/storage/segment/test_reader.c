@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Direct reads (src/client/direct): another process either reads what the server would have returned, or detects that it must send a request. */
+/** Direct reads (src/client/direct): another process either reads what the server would have returned, or detects that
+ *  it must send a request. */
 #include <fcntl.h>
 #include <linux/futex.h>
 #include <sched.h>
@@ -27,7 +28,8 @@ static bool reader_map(struct reader *reader, const struct fixture *fixture)
 {
     const struct segment_info info = segment_info(fixture->segment);
     fixture_needs_robust_list();
-    return reader_open(reader, fixture->grid, 1, info.id, false) && reader_accept_token(reader, segment_reading(fixture->segment));
+    return reader_open(reader, fixture->grid, 1, info.id, false) &&
+           reader_accept_token(reader, segment_reading(fixture->segment));
 }
 
 /* Tries the short read path, then the long one. Returns false if a client would have to send a request instead. */
@@ -172,7 +174,8 @@ static uint64_t allocated_bytes(int fd)
     return (uint64_t)st.st_blocks * 512;
 }
 
-/* A reader must not touch a removed segment's pages, or a read would crash the process with SIGBUS when /dev/shm is full. */
+/* A reader must not touch a removed segment's pages, or a read would crash the process with SIGBUS when /dev/shm is
+ * full. */
 static void reader_allocates_no_pages_after_removal(void **state)
 {
     struct fixture *fixture = *state;
@@ -215,7 +218,8 @@ static void reader_does_not_follow_to_the_next_server(void **state)
 
 /* ---- events in the middle of a read ---- */
 
-/* The read buffer straddles a protected page. When the copy faults on it, the signal handler runs `event` and unprotects the page. */
+/* The read buffer straddles a protected page. When the copy faults on it, the signal handler runs `event` and
+ * unprotects the page. */
 static struct {
     uint8_t *pages; /* two pages; the second is PROT_NONE */
     struct fixture *fixture;
@@ -224,7 +228,8 @@ static struct {
 } trap;
 
 #if UNDER_TSAN
-__attribute__((visibility("default"))) const char *__tsan_default_options(void); /* the sanitizer cannot find a hidden symbol */
+/* the sanitizer cannot find a hidden symbol */
+__attribute__((visibility("default"))) const char *__tsan_default_options(void);
 const char *__tsan_default_options(void)
 {
     return "report_signal_unsafe=0"; /* the fault occurs during a copy, with no lock held */
@@ -300,14 +305,16 @@ static bool read_with_event(void (*event)(void), bool short_path)
     uint8_t *buf = trap.pages + PAGE_BYTES - READER_SHORT_BYTES / 2;
     assert_int_equal(mprotect(trap.pages + PAGE_BYTES, PAGE_BYTES, PROT_NONE), 0);
     trap.event = event;
-    bool read = short_path ? reader_read(trap.reader, 0, READER_SHORT_BYTES, buf) : reader_read_long(trap.reader, 0, READER_SHORT_BYTES, buf) == READER_DONE;
+    bool read = short_path ? reader_read(trap.reader, 0, READER_SHORT_BYTES, buf)
+                           : reader_read_long(trap.reader, 0, READER_SHORT_BYTES, buf) == READER_DONE;
     assert_null(trap.event);
     return read;
 }
 
 static void events_during_read_are_detected(void **state)
 {
-    static void (*const events[])(void) = {write_new, begin_restore, restore, replace_server, enable_replication, release_reader, remove_segment};
+    static void (*const events[])(void) = {write_new,          begin_restore,  restore,       replace_server,
+                                           enable_replication, release_reader, remove_segment};
     struct fixture *fixture = *state;
     struct sigaction action = {.sa_handler = on_fault, .sa_flags = SA_NODEFER};
     struct reader reader;
@@ -329,7 +336,8 @@ static void events_during_read_are_detected(void **state)
     for (int short_path = 0; short_path < 2; short_path++) {
         assert_true(reader_map(&reader, fixture));
         begin_restore();
-        assert_false(reader_revalidate(&reader)); /* the reader already has the value that will be valid after the restore */
+        /* the reader already has the value that will be valid after the restore */
+        assert_false(reader_revalidate(&reader));
         assert_false(read_with_event(NULL, short_path));
         assert_false(read_with_event(store_half, short_path));
         fixture_close(fixture);
@@ -338,7 +346,8 @@ static void events_during_read_are_detected(void **state)
         reader_close(&reader);
     }
     assert_true(reader_map(&reader, fixture));
-    assert_true(read_with_event(mark_server_dead, true)); /* nothing has changed since, so the data is as valid as the dead server's last response */
+    /* nothing has changed since, so the data is as valid as the dead server's last response */
+    assert_true(read_with_event(mark_server_dead, true));
     assert_false(read_with_event(NULL, true));
     reader_close(&reader);
     munmap(trap.pages, 2 * PAGE_BYTES);
@@ -415,14 +424,10 @@ static void no_torn_or_stale_reads_while_servers_are_killed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(reader_sees_writes_but_not_locked_stripes),
-        TEST(resynced_segment_opens_by_original_id),
-        TEST(restart_restore_and_removal_are_detected),
-        TEST(multi_range_read_retries_until_stable),
-        TEST(reader_allocates_no_pages_after_removal),
-        TEST(reader_does_not_follow_to_the_next_server),
-        TEST(events_during_read_are_detected),
-        TEST(no_torn_or_stale_reads_while_servers_are_killed),
+        TEST(reader_sees_writes_but_not_locked_stripes), TEST(resynced_segment_opens_by_original_id),
+        TEST(restart_restore_and_removal_are_detected),  TEST(multi_range_read_retries_until_stable),
+        TEST(reader_allocates_no_pages_after_removal),   TEST(reader_does_not_follow_to_the_next_server),
+        TEST(events_during_read_are_detected),           TEST(no_torn_or_stale_reads_while_servers_are_killed),
     };
     return cmocka_run_group_tests_name("segment-reader", tests, NULL, NULL);
 }

@@ -45,7 +45,8 @@ static void hourly_and_daily_snapshots_are_retained(void **state)
     (void)state;
     directory.count = 0;
     for (uint32_t i = 1; i <= 60 * 24 * 6; i++) { /* every 10 minutes, for 60 days */
-        add(&directory, &(struct snapshot_entry){.sound = true, .round = i << 8, .cut_utc_ns = last - (60 * 24 * 6 - i) * (HOUR / 6)});
+        add(&directory, &(struct snapshot_entry){
+                            .sound = true, .round = i << 8, .cut_utc_ns = last - (60 * 24 * 6 - i) * (HOUR / 6)});
         prune(&directory, &retention);
     }
     assert_int_equal(directory.count, 5 + 23 + 29); /* the newest hourly and daily snapshots are among the newest 5 */
@@ -97,12 +98,14 @@ static uint32_t random_below(uint64_t *seed, uint32_t below)
     return (uint32_t)(random_next(seed) % below);
 }
 
-/** Simulates clock jumps, damaged files and memory losses. Pruning after each snapshot must retain the same files as pruning once at the end. */
+/** Simulates clock jumps, damaged files and memory losses. Pruning after each snapshot must retain the same files as
+ *  pruning once at the end. */
 static void run_simulation(uint64_t seed)
 {
     static struct directory all, pruned;
     const uint64_t begin = seed;
-    const struct retention retention = {.keep = 1 + random_below(&seed, 6), .hourly = random_below(&seed, 12), .daily = random_below(&seed, 8)};
+    const struct retention retention = {
+        .keep = 1 + random_below(&seed, 6), .hourly = random_below(&seed, 12), .daily = random_below(&seed, 8)};
     const uint64_t step = HOUR / 12 << random_next(&seed) % 8;
     uint64_t now = FIXTURE_UTC_NS;
     struct loss_list losses = {0};
@@ -112,7 +115,8 @@ static void run_simulation(uint64_t seed)
         uint64_t event = random_next(&seed) % 40;
         now += random_next(&seed) % (2 * step);
         if (event == 0)
-            now = random_next(&seed) % 2 ? random_next(&seed) % (4000 * DAY) : FIXTURE_UTC_NS + random_next(&seed) % (100 * DAY);
+            now = random_next(&seed) % 2 ? random_next(&seed) % (4000 * DAY)
+                                         : FIXTURE_UTC_NS + random_next(&seed) % (100 * DAY);
         if (event == 1)
             losses_add(&losses, i << 8);
         struct snapshot_entry entry = {.sound = event != 2, .round = i << 8, .cut_utc_ns = now, .losses = losses};
@@ -123,7 +127,8 @@ static void run_simulation(uint64_t seed)
         retention_choose(&retention, all.entry, all.count, reasons);
         for (size_t j = 0; j < all.count; j++) {
             if (reasons[j] != expected_reasons(&retention, &all, j))
-                fail_msg("seed %llu, file %u: round %x has reasons %x", (unsigned long long)begin, i, all.entry[j].round, reasons[j]);
+                fail_msg("seed %llu, file %u: round %x has reasons %x", (unsigned long long)begin, i,
+                         all.entry[j].round, reasons[j]);
             if (reasons[j] && (at == pruned.count || pruned.entry[at++].round != all.entry[j].round))
                 fail_msg("seed %llu, file %u: round %x is gone", (unsigned long long)begin, i, all.entry[j].round);
         }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The writer's streaming mode. A caller resumes a fetch at any node, of any version, so the streamed bytes of a snapshot must never change. */
+/** The writer's streaming mode. A caller resumes a fetch at any node, of any version, so the streamed bytes of a
+ *  snapshot must never change. */
 #include "unit/storage/snapshot/file_fixture.h"
 
 #include <stdio.h>
@@ -34,7 +35,8 @@ static struct snapshot_writer *open_stream(struct output *output, const Mcomp__S
     return writer;
 }
 
-/** Writes a snapshot with one page in each window. The nodes' chunks either alternate, or come in descending order of the nodes. */
+/** Writes a snapshot with one page in each window. The nodes' chunks either alternate, or come in descending order of
+ *  the nodes. */
 static void save(const char *directory, const char *name, bool alternate)
 {
     static uint8_t room[SNAPSHOT_CHUNK_BYTES];

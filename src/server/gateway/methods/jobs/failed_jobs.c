@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** RetryFailedJobs and DeleteFailedJobs. They do what a caller could: ListJobs, and a RetryJob or FinishJob for each job of the page. A listing has each job
- *  once, so one that fails again is not retried again; and a job that another client has handled in the meantime is skipped, because its token is old. */
+/** RetryFailedJobs and DeleteFailedJobs. They do what a caller could: ListJobs, and a RetryJob or FinishJob for each
+ *  job of the page. A listing has each job once, so one that fails again is not retried again; and a job that another
+ *  client has handled in the meantime is skipped, because its token is old. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -48,7 +49,8 @@ static void finish_call(struct bulk_call *call)
     } else if (call->changed == 0 && !call->may_have_changed) {
         rpc_fail_with(call->rpc, &call->error, MCOMP_NOT_DONE);
     } else {
-        (void)error_set(&error, call->error.status, 0, MCOMP_NO_NODE, "stopped after %s at least %" PRId64 " jobs; call again for the others: %.400s",
+        (void)error_set(&error, call->error.status, 0, MCOMP_NO_NODE,
+                        "stopped after %s at least %" PRId64 " jobs; call again for the others: %.400s",
                         call->deletes ? "deleting" : "retrying", call->changed, call->error.text);
         rpc_fail_with(call->rpc, &error, MCOMP_MAYBE);
     }
@@ -110,7 +112,8 @@ static void on_page_listed(void *arg, const struct rpc_result *result)
     advance(call);
 }
 
-static void start_nested(struct bulk_call *call, rpc_handler *handler, const ProtobufCMessage *request, void (*done)(void *, const struct rpc_result *))
+static void start_nested(struct bulk_call *call, rpc_handler *handler, const ProtobufCMessage *request,
+                         void (*done)(void *, const struct rpc_result *))
 {
     if (rpc_is_interrupted(call->rpc))
         record_error(call, MCOMP_UNAVAILABLE, "the node is shutting down: call another one");
@@ -125,7 +128,8 @@ static void advance(struct bulk_call *call)
 {
     while (call->error.status == MCOMP_OK && call->started < call->count && call->in_flight < CHANGES_IN_FLIGHT) {
         struct job_request *request = &call->requests[call->started++];
-        start_nested(call, call->deletes ? handle_finish_job : handle_retry_job, call->deletes ? &request->finish.base : &request->retry.base, on_job_changed);
+        start_nested(call, call->deletes ? handle_finish_job : handle_retry_job,
+                     call->deletes ? &request->finish.base : &request->retry.base, on_job_changed);
     }
     if (call->error.status == MCOMP_OK && call->in_flight == 0 && call->list.page_token.len > 0)
         start_nested(call, handle_list_jobs, &call->list.base, on_page_listed);

@@ -19,8 +19,8 @@ enum mcomp_status job_check_lease_ms(int32_t lease_ms, struct err *err)
 {
     if (lease_ms == 0 || (lease_ms >= (int32_t)JOBS_LEASE_MS_MIN && lease_ms <= (int32_t)JOBS_LEASE_MS_MAX))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms is %" PRId32 ": use %u to %u, or 0 for %u", lease_ms, JOBS_LEASE_MS_MIN, JOBS_LEASE_MS_MAX,
-                   JOBS_LEASE_MS);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms is %" PRId32 ": use %u to %u, or 0 for %u", lease_ms,
+                   JOBS_LEASE_MS_MIN, JOBS_LEASE_MS_MAX, JOBS_LEASE_MS);
 }
 
 enum mcomp_status job_check_dedup_key(size_t bytes, struct err *err)
@@ -34,45 +34,58 @@ static enum mcomp_status check_duration(const char *field, int64_t ms, struct er
 {
     if ((uint64_t)ms <= DICT_EXPIRE_MS_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %" PRId64 ", which is more than a hundred years: give a duration in milliseconds", field, ms);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "%s is %" PRId64 ", which is more than a hundred years: give a duration in milliseconds", field, ms);
 }
 
-static enum mcomp_status parse_token(struct job_change *change, enum jobs_step_kind kind, ProtobufCBinaryData text, struct err *err)
+static enum mcomp_status parse_token(struct job_change *change, enum jobs_step_kind kind, ProtobufCBinaryData text,
+                                     struct err *err)
 {
     if (!token_parse(&change->token, TOKEN_JOB, text))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "job_token is %s: pass the job_token of a job from TakeJob, or of a failed job",
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "job_token is %s: pass the job_token of a job from TakeJob, or of a failed job",
                        text.len ? "not a job token" : "empty");
     const uint64_t *numbers = change->token.numbers;
     change->queue = (ProtobufCBinaryData){strlen(change->token.name), (uint8_t *)change->token.name};
-    change->step = (struct jobs_step){.kind = kind, .queue_id = numbers[JOB_TOKEN_QUEUE_ID], .number = numbers[JOB_TOKEN_ID],
+    change->step = (struct jobs_step){.kind = kind,
+                                      .queue_id = numbers[JOB_TOKEN_QUEUE_ID],
+                                      .number = numbers[JOB_TOKEN_ID],
                                       .token = numbers[JOB_TOKEN_LEASE]};
     return MCOMP_OK;
 }
 
 /* ---- requests ---- */
 
-static enum mcomp_status parse_put(struct job_change *change, const Mcomp__Api__V1__PutJobRequest *request, struct err *err)
+static enum mcomp_status parse_put(struct job_change *change, const Mcomp__Api__V1__PutJobRequest *request,
+                                   struct err *err)
 {
     struct mcomp_value value;
     ProtobufCBinaryData key;
     if (value_from_message(&value, request->value, err) != MCOMP_OK ||
         key_from_fields(&key, "dedup_key", request->dedup_key, request->binary_dedup_key, err) != MCOMP_OK ||
-        (key.len > 0 && job_check_dedup_key(key.len, err) != MCOMP_OK) || check_duration("delay_ms", request->delay_ms, err) != MCOMP_OK ||
+        (key.len > 0 && job_check_dedup_key(key.len, err) != MCOMP_OK) ||
+        check_duration("delay_ms", request->delay_ms, err) != MCOMP_OK ||
         check_duration("period_ms", request->period_ms, err) != MCOMP_OK)
         return err->code;
     if (request->period_ms && key.len == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms is set without dedup_key: set a key that identifies the periodic job");
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "period_ms is set without dedup_key: set a key that identifies the periodic job");
     if (request->period_ms && request->delay_ms)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms and delay_ms are both set: set only one");
     change->queue = request->queue;
     change->creates_queue = true;
-    change->step = (struct jobs_step){.kind = key.len ? JOBS_PUT_UNIQUE : JOBS_PUT, .value = dict_value_to_wire(&value), .key = {key.data, key.len},
-                                      .delay_ms = (uint64_t)request->delay_ms, .period_ms = (uint64_t)request->period_ms,
-                                      .results = {.number = &change->number, .added = &change->added, .next_ms = &change->next_ms}};
+    change->step = (struct jobs_step){
+        .kind = key.len ? JOBS_PUT_UNIQUE : JOBS_PUT,
+        .value = dict_value_to_wire(&value),
+        .key = {key.data, key.len},
+        .delay_ms = (uint64_t)request->delay_ms,
+        .period_ms = (uint64_t)request->period_ms,
+        .results = {.number = &change->number, .added = &change->added, .next_ms = &change->next_ms}};
     return dict_check_value_syntax(&change->step.value, err);
 }
 
-static enum mcomp_status parse_renew(struct job_change *change, const Mcomp__Api__V1__RenewJobRequest *request, struct err *err)
+static enum mcomp_status parse_renew(struct job_change *change, const Mcomp__Api__V1__RenewJobRequest *request,
+                                     struct err *err)
 {
     if (parse_token(change, JOBS_KEEP, request->job_token, err) != MCOMP_OK)
         return err->code;
@@ -80,9 +93,11 @@ static enum mcomp_status parse_renew(struct job_change *change, const Mcomp__Api
     return job_check_lease_ms(request->lease_ms, err);
 }
 
-static enum mcomp_status parse_backoff(struct job_change *change, const Mcomp__Api__V1__Backoff *message, struct err *err)
+static enum mcomp_status parse_backoff(struct job_change *change, const Mcomp__Api__V1__Backoff *message,
+                                       struct err *err)
 {
-    const struct mcomp_backoff backoff = {(uint64_t)message->initial_delay_ms, message->factor, (uint64_t)message->max_delay_ms};
+    const struct mcomp_backoff backoff = {(uint64_t)message->initial_delay_ms, message->factor,
+                                          (uint64_t)message->max_delay_ms};
     if (check_duration("backoff.initial_delay_ms", message->initial_delay_ms, err) != MCOMP_OK ||
         check_duration("backoff.max_delay_ms", message->max_delay_ms, err) != MCOMP_OK)
         return err->code;
@@ -92,7 +107,8 @@ static enum mcomp_status parse_backoff(struct job_change *change, const Mcomp__A
     return MCOMP_OK;
 }
 
-static enum mcomp_status parse_retry(struct job_change *change, const Mcomp__Api__V1__RetryJobRequest *request, struct err *err)
+static enum mcomp_status parse_retry(struct job_change *change, const Mcomp__Api__V1__RetryJobRequest *request,
+                                     struct err *err)
 {
     if (parse_token(change, JOBS_RETRY, request->job_token, err) != MCOMP_OK)
         return err->code;
@@ -110,7 +126,8 @@ static enum mcomp_status parse_retry(struct job_change *change, const Mcomp__Api
     }
 }
 
-static enum mcomp_status parse_cancel(struct job_change *change, const Mcomp__Api__V1__CancelJobRequest *request, struct err *err)
+static enum mcomp_status parse_cancel(struct job_change *change, const Mcomp__Api__V1__CancelJobRequest *request,
+                                      struct err *err)
 {
     change->queue = request->queue;
     change->step = (struct jobs_step){.kind = JOBS_CANCEL, .results.is_taken = &change->is_leased};
@@ -145,7 +162,8 @@ enum mcomp_status job_change_parse(struct job_change *change, const ProtobufCMes
 
 /* ---- sending ---- */
 
-/** If the token's queue id differs from the handle's, either may be the older one. Only a lookup that starts after the request has arrived can tell. */
+/** If the token's queue id differs from the handle's, either may be the older one. Only a lookup that starts after the
+ *  request has arrived can tell. */
 static enum mcomp_status check_queue_id(struct job_change *change, struct mcomp_jobs *jobs, struct mcomp_error *error)
 {
     const struct wire_part part = dict_first_part(&jobs->structure);
@@ -155,8 +173,10 @@ static enum mcomp_status check_queue_id(struct job_change *change, struct mcomp_
         location_mark_stale(&jobs->structure.location, &part, false);
     change->marked = jobs;
     if (dict_has_moved(&jobs->structure, &part))
-        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the queue %s was replaced; nothing was done", change->token.name);
-    return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "the job belongs to an earlier queue %s, which was dropped", change->token.name);
+        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the queue %s was replaced; nothing was done",
+                         change->token.name);
+    return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE,
+                     "the job belongs to an earlier queue %s, which was dropped", change->token.name);
 }
 
 enum mcomp_status job_change_check_queue(struct job_change *change, struct mcomp_jobs *jobs, struct mcomp_error *error)
@@ -169,10 +189,12 @@ enum mcomp_status job_change_check_queue(struct job_change *change, struct mcomp
     return MCOMP_OK;
 }
 
-enum mcomp_status job_change_add_to_txn(struct job_change *change, struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct mcomp_error *error)
+enum mcomp_status job_change_add_to_txn(struct job_change *change, struct mcomp_txn *txn, struct mcomp_jobs *jobs,
+                                        struct mcomp_error *error)
 {
     if (change->step.period_ms)
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "period_ms is not allowed in Transact: add a periodic job with PutJob or Batch");
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "period_ms is not allowed in Transact: add a periodic job with PutJob or Batch");
     enum mcomp_status status = job_change_check_queue(change, jobs, error);
     return status == MCOMP_OK ? jobs_add_to_txn(txn, &jobs->structure.location, &change->step, error) : status;
 }

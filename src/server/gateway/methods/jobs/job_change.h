@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The requests that change one job: PutJob, FinishJob and RetryJob, which may be part of a transaction, and RenewJob and CancelJob. None of these functions
- *  finishes a call. */
+/** The requests that change one job: PutJob, FinishJob and RetryJob, which may be part of a transaction, and RenewJob
+ *  and CancelJob. None of these functions finishes a call. */
 #ifndef SERVER_GATEWAY_METHODS_JOBS_JOB_CHANGE_H
 #define SERVER_GATEWAY_METHODS_JOBS_JOB_CHANGE_H
 
@@ -31,19 +31,23 @@ struct job_change {
 };
 
 /** Validates one of these requests, and initializes *change. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status job_change_parse(struct job_change *change, const ProtobufCMessage *request, struct err *err);
+MUST_CHECK enum mcomp_status job_change_parse(struct job_change *change, const ProtobufCMessage *request,
+                                              struct err *err);
 
 /** Checks that the change can be sent to this queue.
  *  Errors: NOT_FOUND         the job is lost, because its token is from an earlier queue of this name
  *          ABORTED           the handle may be outdated: refresh it, and call this again
  *          INVALID_ARGUMENT  the value is too large for the grid's max_message */
-MUST_CHECK enum mcomp_status job_change_check_queue(struct job_change *change, struct mcomp_jobs *jobs, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status job_change_check_queue(struct job_change *change, struct mcomp_jobs *jobs,
+                                                    struct mcomp_error *error);
 
 /** Adds the change to a transaction as one step. May be called again for another transaction.
  *  Errors: those of job_change_check_queue() and mcomp_txn_jobs_put(); INVALID_ARGUMENT for a periodic job. */
-MUST_CHECK enum mcomp_status job_change_add_to_txn(struct job_change *change, struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status job_change_add_to_txn(struct job_change *change, struct mcomp_txn *txn,
+                                                   struct mcomp_jobs *jobs, struct mcomp_error *error);
 
-/** Return the response to a change that was applied, or to one whose job is lost, missing or leased. The response is part of *change. */
+/** Return the response to a change that was applied, or to one whose job is lost, missing or leased. The response is
+ *  part of *change. */
 ProtobufCMessage *job_change_response(struct job_change *change);
 ProtobufCMessage *job_change_refusal_response(struct job_change *change);
 
@@ -57,7 +61,8 @@ static inline bool job_change_is_leased(const struct job_change *change)
 MUST_CHECK enum mcomp_status job_check_lease_ms(int32_t lease_ms, struct err *err);
 MUST_CHECK enum mcomp_status job_check_dedup_key(size_t bytes, struct err *err);
 
-/** Returns the timeout for one request. It is finite even within RetryFailedJobs and DeleteFailedJobs, which may have no deadline. */
+/** Returns the timeout for one request. It is finite even within RetryFailedJobs and DeleteFailedJobs, which may have
+ *  no deadline. */
 static inline uint32_t job_time_left_ms(const struct rpc *rpc)
 {
     uint32_t left_ms = rpc_time_left_ms(rpc);

@@ -26,8 +26,11 @@ void api_job_init(struct api_job *to, const char *queue, const struct mcomp_job 
 void api_job_add_token(struct api_job *to, uint64_t queue_id, const struct mcomp_job *job)
 {
     struct token token = {.kind = TOKEN_JOB,
-                          .numbers = {[JOB_TOKEN_QUEUE_ID] = queue_id, [JOB_TOKEN_ID] = job->number, [JOB_TOKEN_LEASE] = job->token,
-                                      [JOB_TOKEN_ATTEMPTS] = job->attempts, [JOB_TOKEN_FAILED] = job->state == MCOMP_JOB_FAILED}};
+                          .numbers = {[JOB_TOKEN_QUEUE_ID] = queue_id,
+                                      [JOB_TOKEN_ID] = job->number,
+                                      [JOB_TOKEN_LEASE] = job->token,
+                                      [JOB_TOKEN_ATTEMPTS] = job->attempts,
+                                      [JOB_TOKEN_FAILED] = job->state == MCOMP_JOB_FAILED}};
     memcpy(token.name, to->message.queue.data, to->message.queue.len);
     to->message.job_token = token_format(&token, to->token);
 }

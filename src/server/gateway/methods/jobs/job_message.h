@@ -11,7 +11,8 @@
 
 /** The numbers in a job token, whose name is that of the queue. Their order never changes. */
 enum job_token_number {
-    JOB_TOKEN_QUEUE_ID, /* The id survives growth and migration. A recreated queue has another, and numbers its jobs from 1 again. */
+    /* The id survives growth and migration. A recreated queue has another, and numbers its jobs from 1 again. */
+    JOB_TOKEN_QUEUE_ID,
     JOB_TOKEN_ID,
     JOB_TOKEN_LEASE,    /* mcomp_job.token */
     JOB_TOKEN_ATTEMPTS, /* number of attempts so far, from which a backoff is computed */

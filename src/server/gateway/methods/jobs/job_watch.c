@@ -16,8 +16,8 @@ struct watch_key {
     struct wire_part part;
 };
 
-/** One JobWait in flight. A request cannot be taken back from a node, so the watch stays until it is answered, even without sleepers. Calls that come and go
- *  thus reuse it, instead of each leaving a request behind. */
+/** One JobWait in flight. A request cannot be taken back from a node, so the watch stays until it is answered, even
+ *  without sleepers. Calls that come and go thus reuse it, instead of each leaving a request behind. */
 struct job_watch {
     struct watch_key key; /* first member, for compare_keys() */
     TAILQ_HEAD(, job_sleeper) sleepers;
@@ -70,8 +70,10 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion);
 static enum mcomp_status send_wait(struct job_watch *watch, struct mcomp_error *error)
 {
     const struct mcomp *grid = watch->key.calls->grid;
-    struct submission submission = {.kind = WIRE_OP_JOB_WAIT, .node = split_node(&grid->segment, watch->key.part.address), .query = &watch->query};
-    return submit_async(watch->key.calls, &submission, long_wait_extend_timeout(grid, MCOMP_TIMEOUT_DEFAULT, WAIT_MS), on_wait_done, watch, error);
+    struct submission submission = {
+        .kind = WIRE_OP_JOB_WAIT, .node = split_node(&grid->segment, watch->key.part.address), .query = &watch->query};
+    return submit_async(watch->key.calls, &submission, long_wait_extend_timeout(grid, MCOMP_TIMEOUT_DEFAULT, WAIT_MS),
+                        on_wait_done, watch, error);
 }
 
 static void on_wait_done(void *arg, const struct mcomp_completion *completion)
@@ -95,7 +97,8 @@ static struct job_watch *open_watch(const struct watch_key *key, struct mcomp_er
 {
     struct job_watch *watch = malloc(sizeof *watch);
     if (watch)
-        *watch = (struct job_watch){.key = *key, .part = dict_part_to_message(&key->part), .wait = MCOMP__V1__JOB_WAIT__INIT};
+        *watch = (struct job_watch){
+            .key = *key, .part = dict_part_to_message(&key->part), .wait = MCOMP__V1__JOB_WAIT__INIT};
     if (!watch || !tsearch(watch, &watches, compare_keys)) {
         free(watch);
         (void)error_memory(error);
@@ -111,7 +114,8 @@ static struct job_watch *open_watch(const struct watch_key *key, struct mcomp_er
     return NULL;
 }
 
-enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct mcomp_queue *calls, const struct wire_part *part, struct mcomp_error *error)
+enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct mcomp_queue *calls, const struct wire_part *part,
+                                struct mcomp_error *error)
 {
     const struct watch_key key = {calls, *part};
     struct job_watch **found = tfind(&key, &watches, compare_keys);
@@ -131,5 +135,6 @@ static void wake_sleepers(const void *tree_node, VISIT visit, int depth UNUSED)
 
 void job_watch_wake_all(void)
 {
-    twalk(watches, wake_sleepers); /* The tree stays as it is: a woken call sleeps again only after a node has answered its take. */
+    /* The tree stays as it is: a woken call sleeps again only after a node has answered its take. */
+    twalk(watches, wake_sleepers);
 }

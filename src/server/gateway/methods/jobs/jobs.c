@@ -41,7 +41,8 @@ static void send_change(void *arg, struct resource *queue)
     call->queue = queue;
     enum mcomp_status status = queue ? job_change_check_queue(&call->change, queue->jobs, &error) : MCOMP_NOT_FOUND;
     if (status == MCOMP_OK)
-        status = jobs_execute_async(rpc_queue(rpc), &queue->jobs->structure.location, &call->change.step, job_time_left_ms(rpc), on_change_done, call, &error);
+        status = jobs_execute_async(rpc_queue(rpc), &queue->jobs->structure.location, &call->change.step,
+                                    job_time_left_ms(rpc), on_change_done, call, &error);
     if (status == MCOMP_NOT_FOUND)
         rpc_respond(rpc, job_change_refusal_response(&call->change));
     else if (status == MCOMP_ABORTED)
@@ -61,7 +62,8 @@ static void start_change(struct rpc *rpc, const ProtobufCMessage *request)
     call->rpc = rpc;
     struct job_change *change = &call->change;
     if (job_change_parse(change, request, &err) != MCOMP_OK ||
-        (change->creates_queue && dict_check_value_size(rpc_grid(rpc), &change->step.value, &err) != MCOMP_OK)) /* before the queue is created */
+        /* before the queue is created */
+        (change->creates_queue && dict_check_value_size(rpc_grid(rpc), &change->step.value, &err) != MCOMP_OK))
         rpc_fail(rpc, err.code, "%s", err.text);
     else
         resource_open(rpc, RESOURCE_QUEUE, change->queue, change->creates_queue, send_change, call);

@@ -33,10 +33,12 @@ static Mcomp__Api__V1__Job **convert_jobs(struct lookup_call *call, const struct
         const struct listed_job *listed = &page->jobs[i];
         Mcomp__Api__V1__Job *message = messages[i] = &jobs[i].message;
         api_job_init(&jobs[i], call->queue->name, &listed->job);
-        if (listed->job.state == MCOMP_JOB_FAILED) /* the token of any other job would let the caller finish it under its worker */
+        /* the token of any other job would let the caller finish it under its worker */
+        if (listed->job.state == MCOMP_JOB_FAILED)
             api_job_add_token(&jobs[i], call->query.part.id, &listed->job);
         key_to_fields(&message->dedup_key, &message->binary_dedup_key, listed->key.data, listed->key.bytes);
-        message->last_error = (ProtobufCBinaryData){text_utf8_prefix(listed->error.data, listed->error.bytes), (uint8_t *)listed->error.data};
+        message->last_error = (ProtobufCBinaryData){text_utf8_prefix(listed->error.data, listed->error.bytes),
+                                                    (uint8_t *)listed->error.data};
         message->failed_time_ms = (int64_t)listed->failed_at_ms;
     }
     return messages;
@@ -58,7 +60,8 @@ static void respond_with_page(struct lookup_call *call, const struct jobs_page *
         get.job = list.jobs[0];
     }
     if (page && page->next > 0) {
-        struct token token = {.kind = TOKEN_JOB_PAGE, .numbers = {[PAGE_CURSOR] = page->next, [PAGE_QUEUE_ID] = call->query.part.id}};
+        struct token token = {.kind = TOKEN_JOB_PAGE,
+                              .numbers = {[PAGE_CURSOR] = page->next, [PAGE_QUEUE_ID] = call->query.part.id}};
         memcpy(token.name, call->queue->name, strlen(call->queue->name));
         list.next_page_token = token_format(&token, text);
     }
@@ -67,7 +70,8 @@ static void respond_with_page(struct lookup_call *call, const struct jobs_page *
 
 static void fail_dropped(const struct lookup_call *call)
 {
-    rpc_fail(call->rpc, MCOMP_ABORTED, "the queue was dropped while its jobs were listed: start over with the first page");
+    rpc_fail(call->rpc, MCOMP_ABORTED,
+             "the queue was dropped while its jobs were listed: start over with the first page");
 }
 
 static void send_query(void *arg, struct resource *queue);
@@ -76,7 +80,8 @@ static void on_query_done(void *arg, const struct mcomp_completion *completion)
 {
     struct lookup_call *call = arg;
     struct jobs_page *page = call->query.page;
-    bool has_answer = completion->status == MCOMP_OK || completion->status == MCOMP_INVALID_ARGUMENT; /* another queue may refuse the cursor */
+    /* another queue may refuse the cursor */
+    bool has_answer = completion->status == MCOMP_OK || completion->status == MCOMP_INVALID_ARGUMENT;
     call->query.page = NULL;
     if (structure_query_is_stale(&call->queue->jobs->structure, &call->query.query, completion->status))
         resource_refresh(call->rpc, call->queue, false, send_query, call);
@@ -101,8 +106,8 @@ static void send_query(void *arg, struct resource *queue)
         fail_dropped(call);
     else if (!queue)
         respond_with_page(call, NULL);
-    else if (structure_query_submit(rpc_queue(rpc), &queue->jobs->structure, &call->query.query, &call->storage, job_time_left_ms(rpc), on_query_done, call,
-                                    &error) != MCOMP_OK)
+    else if (structure_query_submit(rpc_queue(rpc), &queue->jobs->structure, &call->query.query, &call->storage,
+                                    job_time_left_ms(rpc), on_query_done, call, &error) != MCOMP_OK)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 
@@ -126,7 +131,8 @@ void handle_get_job(struct rpc *rpc, const ProtobufCMessage *message)
         rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, JOB_REQUIRED_TEXT);
         return;
     }
-    if (!has_id && job_check_dedup_key(request->dedup_key.len, &err) != MCOMP_OK) { /* binary_dedup_key is the same union member */
+    /* binary_dedup_key is the same union member */
+    if (!has_id && job_check_dedup_key(request->dedup_key.len, &err) != MCOMP_OK) {
         rpc_fail(rpc, err.code, "%s", err.text);
         return;
     }
@@ -142,7 +148,8 @@ void handle_get_job(struct rpc *rpc, const ProtobufCMessage *message)
 
 static bool parse_page_token(struct token *token, const Mcomp__Api__V1__ListJobsRequest *request)
 {
-    return token_parse(token, TOKEN_JOB_PAGE, request->page_token) && request->queue.len > 0 && strlen(token->name) == request->queue.len &&
+    return token_parse(token, TOKEN_JOB_PAGE, request->page_token) && request->queue.len > 0 &&
+           strlen(token->name) == request->queue.len &&
            memcmp(token->name, request->queue.data, request->queue.len) == 0;
 }
 
@@ -151,7 +158,9 @@ void handle_list_jobs(struct rpc *rpc, const ProtobufCMessage *message)
     const Mcomp__Api__V1__ListJobsRequest *request = (const Mcomp__Api__V1__ListJobsRequest *)message;
     struct token token = {0};
     if (request->page_token.len > 0 && !parse_page_token(&token, request)) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "page_token is not from a ListJobs of this queue: pass the next_page_token of the previous response, or nothing");
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "page_token is not from a ListJobs of this queue: pass the next_page_token of the previous response, or nothing");
         return;
     }
     struct lookup_call *call = create_call(rpc);

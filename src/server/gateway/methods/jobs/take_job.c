@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** TakeJob. The call tries its queues in order, with takes that do not wait. If none has a job, it sleeps until one may have (job_watch.h), and starts over. */
+/** TakeJob. The call tries its queues in order, with takes that do not wait. If none has a job, it sleeps until one may
+ *  have (job_watch.h), and starts over. */
 #include "client/queue.h"
 #include "client/structures/jobs.h"
 #include "client/structures/wait.h"
@@ -10,7 +11,8 @@
 #include "server/gateway/resources.h"
 
 #define FALLBACK_QUEUES_MAX 15u
-#define RETURN_JOB_TIMEOUT_MS 30000u /* timeout for returning the job of a cancelled call; it outlasts a restart of the node */
+/* timeout for returning the job of a cancelled call; it outlasts a restart of the node */
+#define RETURN_JOB_TIMEOUT_MS 30000u
 #define OUTAGE_CHECK_S 0.05 /* how often a take checks whether its node has turned out to be unreachable */
 
 struct source {
@@ -22,10 +24,10 @@ struct source {
 struct take_call {
     struct rpc *rpc;
     const Mcomp__Api__V1__TakeJobRequest *request;
-    uint64_t until_ns;     /* end of the wait */
-    ev_timer timer;        /* ends the sleep, or checks for an outage during a take */
+    uint64_t until_ns; /* end of the wait */
+    ev_timer timer;    /* ends the sleep, or checks for an outage during a take */
     bool is_taking, is_sleeping;
-    bool has_answer;       /* a node has answered in this round */
+    bool has_answer; /* a node has answered in this round */
     struct mcomp_job job;
     size_t current, count; /* `current` is the source that is being opened or tried */
     struct source sources[];
@@ -43,7 +45,8 @@ static bool must_stop(const struct take_call *call)
     return rpc_is_cancelled(call->rpc) || (rpc_is_interrupted(call->rpc) && call->request->wait_ms > 0);
 }
 
-static void start_timer(struct take_call *call, void (*callback)(struct ev_loop *, ev_timer *, int), double after_s, double repeat_s)
+static void start_timer(struct take_call *call, void (*callback)(struct ev_loop *, ev_timer *, int), double after_s,
+                        double repeat_s)
 {
     ev_now_update(rpc_loop(call->rpc));
     ev_timer_init(&call->timer, callback, after_s, repeat_s);
@@ -62,8 +65,10 @@ static void fail_after_take(struct take_call *call, enum mcomp_outcome outcome)
     if (rpc_is_cancelled(call->rpc))
         (void)error_set(&error, MCOMP_CANCELLED, 0, MCOMP_NO_NODE, "the call was cancelled");
     else
-        (void)error_set(&error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE,
-                        "there is no memory for a job of %zu bytes: make fewer calls at a time, or raise server.max_buffers", call->job.value.bytes);
+        (void)error_set(
+            &error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE,
+            "there is no memory for a job of %zu bytes: make fewer calls at a time, or raise server.max_buffers",
+            call->job.value.bytes);
     rpc_fail_with(call->rpc, &error, outcome);
 }
 
@@ -71,21 +76,29 @@ static void on_given_back(void *arg, const struct mcomp_completion *completion)
 {
     struct take_call *call = arg;
     struct source *source = &call->sources[call->current];
-    bool has_moved = completion->status == MCOMP_ABORTED && dict_has_moved(&source->queue->jobs->structure, &source->part);
-    if (has_moved && rpc_is_cancelled(call->rpc)) /* a failed refresh reports "not applied", which no caller may see now */
+    bool has_moved =
+        completion->status == MCOMP_ABORTED && dict_has_moved(&source->queue->jobs->structure, &source->part);
+    /* a failed refresh reports "not applied", which no caller may see now */
+    if (has_moved && rpc_is_cancelled(call->rpc))
         resource_refresh(call->rpc, source->queue, false, give_back, call);
     else
         fail_after_take(call, completion->status == MCOMP_OK ? MCOMP_NOT_DONE : MCOMP_MAYBE);
 }
 
-/** Returns the job without counting the attempt. This has its own timeout, because the call's deadline may have passed. */
+/** Returns the job without counting the attempt. This has its own timeout, because the call's deadline may have
+ *  passed. */
 static void give_back(void *arg, struct resource *queue)
 {
     struct take_call *call = arg;
     struct source *source = &call->sources[call->current];
-    struct jobs_step step = {.kind = JOBS_RETRY, .queue_id = source->part.id, .number = call->job.number, .token = call->job.token, .refund_attempt = true};
+    struct jobs_step step = {.kind = JOBS_RETRY,
+                             .queue_id = source->part.id,
+                             .number = call->job.number,
+                             .token = call->job.token,
+                             .refund_attempt = true};
     if (!queue || dict_first_part(&queue->jobs->structure).id != step.queue_id ||
-        jobs_execute_async(rpc_queue(call->rpc), &queue->jobs->structure.location, &step, RETURN_JOB_TIMEOUT_MS, on_given_back, call, NULL) != MCOMP_OK) {
+        jobs_execute_async(rpc_queue(call->rpc), &queue->jobs->structure.location, &step, RETURN_JOB_TIMEOUT_MS,
+                           on_given_back, call, NULL) != MCOMP_OK) {
         fail_after_take(call, MCOMP_MAYBE);
         return;
     }
@@ -101,7 +114,8 @@ static void hand_out(struct take_call *call)
     api_job_init(&job, source->queue->name, &call->job);
     api_job_add_token(&job, source->part.id, &call->job);
     response.job = &job.message;
-    if (rpc_is_cancelled(call->rpc) || !rpc_reserve_response(call->rpc, protobuf_c_message_get_packed_size(&response.base)))
+    if (rpc_is_cancelled(call->rpc) ||
+        !rpc_reserve_response(call->rpc, protobuf_c_message_get_packed_size(&response.base)))
         give_back(call, source->queue);
     else
         rpc_respond(call->rpc, &response.base);
@@ -206,20 +220,23 @@ static void send_take(void *arg, struct resource *queue)
 {
     struct take_call *call = arg;
     struct rpc *rpc = call->rpc;
-    struct jobs_step step = {.kind = JOBS_TAKE, .lease_ms = (uint32_t)call->request->lease_ms, .results.job = &call->job};
+    struct jobs_step step = {
+        .kind = JOBS_TAKE, .lease_ms = (uint32_t)call->request->lease_ms, .results.job = &call->job};
     struct mcomp_error error;
     if (must_stop(call)) {
         respond_without_job(call);
         return;
     }
-    if (jobs_execute_async(rpc_queue(rpc), &queue->jobs->structure.location, &step, rpc_time_left_ms(rpc), on_take_done, call, &error) != MCOMP_OK) {
+    if (jobs_execute_async(rpc_queue(rpc), &queue->jobs->structure.location, &step, rpc_time_left_ms(rpc), on_take_done,
+                           call, &error) != MCOMP_OK) {
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
         return;
     }
     call->sources[call->current].queue = queue;
     call->sources[call->current].part = step.part;
     call->is_taking = true;
-    if (call->has_answer || call->current + 1 < call->count) /* a node that is down must not hold up the queues on other nodes */
+    /* a node that is down must not hold up the queues on other nodes */
+    if (call->has_answer || call->current + 1 < call->count)
         start_timer(call, check_for_outage, OUTAGE_CHECK_S, OUTAGE_CHECK_S);
 }
 
@@ -248,7 +265,8 @@ static void on_queue_opened(void *arg, struct resource *queue)
     struct take_call *call = arg;
     call->sources[call->current].queue = queue;
     if (++call->current < call->count)
-        resource_open(call->rpc, RESOURCE_QUEUE, call->request->fallback_queues[call->current - 1], true, on_queue_opened, call);
+        resource_open(call->rpc, RESOURCE_QUEUE, call->request->fallback_queues[call->current - 1], true,
+                      on_queue_opened, call);
     else
         start_round(call);
 }
@@ -265,7 +283,8 @@ void handle_take_job(struct rpc *rpc, const ProtobufCMessage *message)
     size_t count = request->n_fallback_queues + 1;
     struct err err;
     if (request->n_fallback_queues > FALLBACK_QUEUES_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "fallback_queues has %zu names: use at most %u", request->n_fallback_queues, FALLBACK_QUEUES_MAX);
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "fallback_queues has %zu names: use at most %u",
+                 request->n_fallback_queues, FALLBACK_QUEUES_MAX);
         return;
     }
     if (job_check_lease_ms(request->lease_ms, &err) != MCOMP_OK) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** AcquireLock. One Take waits at the lock's node, and so keeps its place in the queue. Meanwhile the gateway renews the owner's lease. */
+/** AcquireLock. One Take waits at the lock's node, and so keeps its place in the queue. Meanwhile the gateway renews
+ *  the owner's lease. */
 #include <string.h>
 
 #include "api.pb-c.h"
@@ -22,14 +23,17 @@ struct acquisition {
     Mcomp__V1__KeepOwner keep;
     Mcomp__V1__Release release;
     ev_timer renewal, conclusion;
-    bool taking, keeping;     /* the query is in flight */
-    bool acquired, abandoned; /* the node has granted the lock; the Take was interrupted, and may still wait or win at the node */
+    bool taking, keeping; /* the query is in flight */
+    /* the node has granted the lock; the Take was interrupted, and may still wait or win at the node */
+    bool acquired, abandoned;
     struct mcomp_error error; /* error of the Take request */
 };
 
 static uint32_t wait_left_ms(const struct acquisition *acquisition, uint64_t at_ns)
 {
-    return at_ns < acquisition->wait_until_ns ? (uint32_t)((acquisition->wait_until_ns - at_ns + NS_PER_MS - 1) / NS_PER_MS) : 0;
+    return at_ns < acquisition->wait_until_ns
+               ? (uint32_t)((acquisition->wait_until_ns - at_ns + NS_PER_MS - 1) / NS_PER_MS)
+               : 0;
 }
 
 static void note_renewal(struct acquisition *acquisition, const struct query *query)
@@ -54,7 +58,8 @@ static void respond(struct acquisition *acquisition, bool acquired)
     rpc_respond(acquisition->rpc, &response.base);
 }
 
-/** The caller does not have the lock even if the release has failed, because it gets no token. The lease then frees the lock. */
+/** The caller does not have the lock even if the release has failed, because it gets no token. The lease then frees the
+ *  lock. */
 static void on_withdrawn(void *arg, const struct mcomp_completion *completion UNUSED)
 {
     respond(arg, false);
@@ -64,7 +69,8 @@ static void withdraw(struct acquisition *acquisition)
 {
     acquisition->release = lock_release_message(&acquisition->token);
     acquisition->release_query = query_create(WIRE_OP_RELEASE, &acquisition->release, NULL, acquisition);
-    lock_send(acquisition->rpc, acquisition->token.address, WIRE_OP_RELEASE, &acquisition->release_query, RENEWAL_INTERVAL_MS, on_withdrawn);
+    lock_send(acquisition->rpc, acquisition->token.address, WIRE_OP_RELEASE, &acquisition->release_query,
+              RENEWAL_INTERVAL_MS, on_withdrawn);
 }
 
 static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
@@ -75,15 +81,18 @@ static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
         respond(acquisition, acquisition->acquired);
     else if (status == MCOMP_OK || acquisition->abandoned)
         withdraw(acquisition);
-    else if (status == MCOMP_NOT_FOUND) /* the lock's memory was replaced, so the name may now stand for another address */
+    else if (status == MCOMP_NOT_FOUND)
+        /* the lock's memory was replaced, so the name may now stand for another address */
         lock_look_up(&acquisition->lookup);
-    else if (status == MCOMP_PERMISSION_DENIED) /* even if the Take was resent: the node revokes the locks that a user may no longer hold */
+    else if (status == MCOMP_PERMISSION_DENIED)
+        /* even if the Take was resent: the node revokes the locks that a user may no longer hold */
         rpc_fail_with(acquisition->rpc, &acquisition->error, MCOMP_NOT_DONE);
     else
         rpc_fail_with(acquisition->rpc, &acquisition->error, lock_outcome(&acquisition->take_query, status));
 }
 
-/** Concludes once no query is in flight, and after the loop has read its sockets again: a cancellation that has arrived with the grant must be seen. */
+/** Concludes once no query is in flight, and after the loop has read its sockets again: a cancellation that has arrived
+ *  with the grant must be seen. */
 static void conclude_soon(struct acquisition *acquisition)
 {
     if (!acquisition->taking && !acquisition->keeping)
@@ -117,7 +126,8 @@ static void on_renewal_due(struct ev_loop *loop UNUSED, ev_timer *timer, int eve
     acquisition->keep = (Mcomp__V1__KeepOwner)MCOMP__V1__KEEP_OWNER__INIT;
     acquisition->keep.owner = acquisition->take.owner;
     acquisition->keep_query = query_create(WIRE_OP_KEEP_OWNER, &acquisition->keep, read_keep_result, acquisition);
-    lock_send(acquisition->rpc, acquisition->token.address, WIRE_OP_KEEP_OWNER, &acquisition->keep_query, LOCKMGR_DETACHED_LEASE_MS, on_keep_done);
+    lock_send(acquisition->rpc, acquisition->token.address, WIRE_OP_KEEP_OWNER, &acquisition->keep_query,
+              LOCKMGR_DETACHED_LEASE_MS, on_keep_done);
 }
 
 static void on_interrupt(void *arg)
@@ -172,7 +182,8 @@ static void send_take(void *arg)
     acquisition->take_query.waited_us = &acquisition->take.waited_us;
     acquisition->taking = true;
     ev_timer_again(rpc_loop(rpc), &acquisition->renewal);
-    lock_send(rpc, acquisition->token.address, WIRE_OP_TAKE, &acquisition->take_query, rpc_time_left_ms(rpc), on_take_done);
+    lock_send(rpc, acquisition->token.address, WIRE_OP_TAKE, &acquisition->take_query, rpc_time_left_ms(rpc),
+              on_take_done);
 }
 
 void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
@@ -180,7 +191,8 @@ void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
     const Mcomp__Api__V1__AcquireLockRequest *request = (const Mcomp__Api__V1__AcquireLockRequest *)message;
     ProtobufCBinaryData holder = request->holder;
     if (holder.len > LOCKMGR_NAME_BYTES_MAX) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "holder has %zu bytes: shorten it to %u", holder.len, LOCKMGR_NAME_BYTES_MAX);
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "holder has %zu bytes: shorten it to %u", holder.len,
+                 LOCKMGR_NAME_BYTES_MAX);
         return;
     }
     if (holder.len && memchr(holder.data, 0, holder.len)) {
@@ -199,8 +211,10 @@ void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
     if (holder.len)
         memcpy(acquisition->token.holder, holder.data, holder.len);
     acquisition->started_ns = clock_mono_ns();
-    acquisition->wait_until_ns = acquisition->started_ns + rpc_start_long_poll(rpc, (uint32_t)request->wait_ms) * NS_PER_MS;
-    acquisition->lookup = (struct lock_lookup){.rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = send_take, .arg = acquisition};
+    acquisition->wait_until_ns =
+        acquisition->started_ns + rpc_start_long_poll(rpc, (uint32_t)request->wait_ms) * NS_PER_MS;
+    acquisition->lookup = (struct lock_lookup){
+        .rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = send_take, .arg = acquisition};
     ev_timer_init(&acquisition->renewal, on_renewal_due, 0, RENEWAL_INTERVAL_MS / 1000.0);
     ev_timer_init(&acquisition->conclusion, conclude, 0, 0);
     ev_set_priority(&acquisition->conclusion, EV_MINPRI);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** RenewLock and ReleaseLock. Both may have to claim the lock first, because its node forgets all holders when it restarts. */
+/** RenewLock and ReleaseLock. Both may have to claim the lock first, because its node forgets all holders when it
+ *  restarts. */
 #include "api.pb-c.h"
 #include "client/submit.h"
 #include "server/gateway/methods/locks/lock_call.h"
@@ -39,7 +40,8 @@ static void start_call(struct rpc *rpc, ProtobufCBinaryData token, void (*ready)
 
 static void fail_call(struct held_lock *lock, const struct mcomp_completion *completion)
 {
-    rpc_fail_with(lock->rpc, completion->error, lock->was_claimed ? MCOMP_MAYBE : lock_outcome(&lock->query, completion->status));
+    rpc_fail_with(lock->rpc, completion->error,
+                  lock->was_claimed ? MCOMP_MAYBE : lock_outcome(&lock->query, completion->status));
 }
 
 static bool read_claim_result(const struct query *query, const Mcomp__V1__Response *response)
@@ -63,7 +65,8 @@ static void on_renewed(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
     Mcomp__Api__V1__RenewLockResponse response = MCOMP__API__V1__RENEW_LOCK_RESPONSE__INIT;
-    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND) { /* NOT_FOUND: the lock's region is no longer the user's */
+    /* NOT_FOUND: the lock's region is no longer the user's */
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND) {
         fail_call(lock, completion);
         return;
     }
@@ -99,8 +102,10 @@ static void respond_released(struct held_lock *lock)
 static void on_claimed_for_release(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
-    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND) /* a Release that was resent may have worked the first time */
-        rpc_fail_with(lock->rpc, completion->error, lock->was_refused ? lock_outcome(&lock->query, completion->status) : MCOMP_MAYBE);
+    /* a Release that was resent may have worked the first time */
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_NOT_FOUND)
+        rpc_fail_with(lock->rpc, completion->error,
+                      lock->was_refused ? lock_outcome(&lock->query, completion->status) : MCOMP_MAYBE);
     else if (lock->held)
         send_release(lock);
     else
@@ -118,7 +123,8 @@ static void on_released(void *arg, const struct mcomp_completion *completion)
 {
     struct held_lock *lock = arg;
     /* With rights by name, a dropped lock is denied, too. The claim tells the two apart. */
-    lock->was_refused = completion->status == MCOMP_PERMISSION_DENIED && !lock->was_claimed && lock_outcome(&lock->query, completion->status) == MCOMP_NOT_DONE;
+    lock->was_refused = completion->status == MCOMP_PERMISSION_DENIED && !lock->was_claimed &&
+                        lock_outcome(&lock->query, completion->status) == MCOMP_NOT_DONE;
     if (completion->status != MCOMP_OK && !lock->was_refused)
         fail_call(lock, completion);
     else if (lock->held)

@@ -8,7 +8,8 @@
 #include "server/gateway/resources.h"
 
 #define RENEWALS_PER_LEASE 3u
-/* A user's requests to a node share one connection, which carries only so many at a time. Waiting ones must leave room for renewals and releases. */
+/* A user's requests to a node share one connection, which carries only so many at a time. Waiting ones must leave room
+ * for renewals and releases. */
 #define PENDING_CALLS_MAX 16384u
 
 static void find_lock(void *arg)
@@ -16,7 +17,8 @@ static void find_lock(void *arg)
     struct lock_lookup *lookup = arg;
     char name[LOCK_NAME_BYTES_MAX + 1] = "";
     memcpy(name, lookup->name.data, lookup->name.len);
-    lookup->status = mcomp_lock_find(rpc_grid(lookup->rpc), name, &lookup->address, rpc_time_left_ms(lookup->rpc), &lookup->error);
+    lookup->status =
+        mcomp_lock_find(rpc_grid(lookup->rpc), name, &lookup->address, rpc_time_left_ms(lookup->rpc), &lookup->error);
 }
 
 static void on_lookup_done(void *arg)
@@ -25,7 +27,8 @@ static void on_lookup_done(void *arg)
     if (lookup->status != MCOMP_OK)
         rpc_fail_with(lookup->rpc, &lookup->error, MCOMP_NOT_DONE);
     else if (lookup->may_wait && rpc_queue(lookup->rpc)->pending >= PENDING_CALLS_MAX)
-        rpc_fail(lookup->rpc, MCOMP_RESOURCE_EXHAUSTED, "the user has %u calls waiting at this node: call again later, or at another node", PENDING_CALLS_MAX);
+        rpc_fail(lookup->rpc, MCOMP_RESOURCE_EXHAUSTED,
+                 "the user has %u calls waiting at this node: call again later, or at another node", PENDING_CALLS_MAX);
     else
         lookup->found(lookup->arg);
 }
@@ -43,7 +46,8 @@ void lock_look_up(struct lock_lookup *lookup)
     char name[LOCK_NAME_BYTES_MAX + 1] = "";
     struct err err;
     if (!may_be_lock_name(lookup->name)) {
-        rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT, "lock is %s: set it to a name such as \"billing\", or to an offset in a region such as \"users+64\"",
+        rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT,
+                 "lock is %s: set it to a name such as \"billing\", or to an offset in a region such as \"users+64\"",
                  lookup->name.len ? "not a valid name" : "empty");
         return;
     }
@@ -56,14 +60,16 @@ void lock_look_up(struct lock_lookup *lookup)
     rpc_run_blocking(lookup->rpc, find_lock, on_lookup_done, lookup);
 }
 
-void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct query *query, uint32_t timeout_ms, mcomp_callback done)
+void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct query *query, uint32_t timeout_ms,
+               mcomp_callback done)
 {
     struct mcomp_queue *queue = rpc_queue(rpc);
     struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
     struct mcomp_error error;
     enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(queue->grid, &word, &error);
     if (status == MCOMP_OK) {
-        struct submission submission = {.kind = kind, .node = split_node(&queue->grid->segment, address), .query = query};
+        struct submission submission = {
+            .kind = kind, .node = split_node(&queue->grid->segment, address), .query = query};
         status = submit_async(queue, &submission, timeout_ms, done, query->arg, &error);
     }
     if (status != MCOMP_OK)
@@ -72,8 +78,9 @@ void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct quer
 
 enum mcomp_outcome lock_outcome(const struct query *query, enum mcomp_status status)
 {
-    bool is_refusal = status == MCOMP_PERMISSION_DENIED || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_INVALID_ARGUMENT ||
-                      status == MCOMP_OUT_OF_RANGE || status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED;
+    bool is_refusal = status == MCOMP_PERMISSION_DENIED || status == MCOMP_FAILED_PRECONDITION ||
+                      status == MCOMP_INVALID_ARGUMENT || status == MCOMP_OUT_OF_RANGE || status == MCOMP_NOT_FOUND ||
+                      status == MCOMP_UNIMPLEMENTED;
     return query->sends == 0 || (query->sends == 1 && is_refusal) ? MCOMP_NOT_DONE : MCOMP_MAYBE;
 }
 
@@ -103,7 +110,8 @@ Mcomp__V1__Release lock_release_message(struct lock_token *token)
 
 struct lock_lease lock_describe_lease(uint64_t started_ns, uint64_t renewed_ns)
 {
-    uint64_t now_ns = clock_mono_ns(), renew_ns = renewed_ns + LOCKMGR_DETACHED_LEASE_MS * NS_PER_MS / RENEWALS_PER_LEASE;
+    uint64_t now_ns = clock_mono_ns(),
+             renew_ns = renewed_ns + LOCKMGR_DETACHED_LEASE_MS * NS_PER_MS / RENEWALS_PER_LEASE;
     return (struct lock_lease){.valid_ms = (int32_t)((renewed_ns - started_ns) / NS_PER_MS + LOCKMGR_DETACHED_LEASE_MS),
                                .renew_after_ms = renew_ns > now_ns ? (int32_t)((renew_ns - now_ns) / NS_PER_MS) : 0};
 }

@@ -12,7 +12,8 @@
 
 /** Resolves the name of a lock, and creates the lock if needed.
  *
- *  Addresses are never cached. After a region was dropped or the grid restored, a stale one would give the lock a second holder, and overwrite other data. */
+ *  Addresses are never cached. After a region was dropped or the grid restored, a stale one would give the lock a
+ *  second holder, and overwrite other data. */
 struct lock_lookup {
     struct rpc *rpc;
     ProtobufCBinaryData name;
@@ -27,9 +28,10 @@ struct lock_lookup {
 /** Calls found(arg) later, or fails the call as not applied. The call must have nothing else in flight. */
 void lock_look_up(struct lock_lookup *lookup);
 
-/** Sends a query to the node that has this address, and resends it after lost connections. `done` is called exactly once with query->arg, and before this
- *  returns if the query cannot be submitted. */
-void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct query *query, uint32_t timeout_ms, mcomp_callback done);
+/** Sends a query to the node that has this address, and resends it after lost connections. `done` is called exactly
+ *  once with query->arg, and before this returns if the query cannot be submitted. */
+void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct query *query, uint32_t timeout_ms,
+               mcomp_callback done);
 
 /** Returns the outcome of a query that has failed with this status. */
 enum mcomp_outcome lock_outcome(const struct query *query, enum mcomp_status status);
@@ -37,7 +39,8 @@ enum mcomp_outcome lock_outcome(const struct query *query, enum mcomp_status sta
 /** Returns a Take for the token's owner, which refers to the token. It claims the lock if token->value is set. */
 Mcomp__V1__Take lock_take_message(struct lock_token *token);
 
-/** Returns a Release for the token's owner, which refers to the token. It has no effect on a restarted node until the lock has been claimed. */
+/** Returns a Release for the token's owner, which refers to the token. It has no effect on a restarted node until the
+ *  lock has been claimed. */
 Mcomp__V1__Release lock_release_message(struct lock_token *token);
 
 /** A lease in the terms of the API. */
@@ -45,7 +48,8 @@ struct lock_lease {
     int32_t valid_ms, renew_after_ms;
 };
 
-/** Describes the lease of a call that arrived at `started_ns`. The node last renewed the lease with a request that was sent at `renewed_ns`. */
+/** Describes the lease of a call that arrived at `started_ns`. The node last renewed the lease with a request that was
+ *  sent at `renewed_ns`. */
 struct lock_lease lock_describe_lease(uint64_t started_ns, uint64_t renewed_ns);
 
 #endif

@@ -11,7 +11,8 @@
 #include "server/gateway/methods/locks/lock_call.h"
 #include "server/gateway/methods/methods.h"
 
-/* A waiting Holders request cannot be withdrawn, and a cancelled call lasts until it has been answered. So a long poll consists of short waits. */
+/* A waiting Holders request cannot be withdrawn, and a cancelled call lasts until it has been answered. So a long poll
+ * consists of short waits. */
 #define WAIT_SLICE_MS 3000u
 #define ID_DIGITS 16u
 
@@ -68,14 +69,16 @@ static Mcomp__Api__V1__LockHolder *copy_holder(struct rpc *rpc, const Mcomp__V1_
 static bool fill_response(struct watch *watch, const Mcomp__V1__HoldersResult *result)
 {
     Mcomp__Api__V1__WatchLockResponse *response = &watch->response;
-    const struct token token = {.kind = TOKEN_LOCK_WATCH, .numbers = {[AT_ADDRESS] = watch->holders.address, [AT_VERSION] = result->version}};
+    const struct token token = {.kind = TOKEN_LOCK_WATCH,
+                                .numbers = {[AT_ADDRESS] = watch->holders.address, [AT_VERSION] = result->version}};
     *response = (Mcomp__Api__V1__WatchLockResponse)MCOMP__API__V1__WATCH_LOCK_RESPONSE__INIT;
     response->watch_token = token_format(&token, watch->token_text);
     response->holder_count = (int32_t)(result->total + result->unclaimed);
     response->waiter_count = (int32_t)result->waiting;
     response->shared = response->holder_count && (result->value & LOCKMGR_EXCLUSIVE) != LOCKMGR_EXCLUSIVE;
     response->n_holders = result->n_holders;
-    if (result->n_holders && !(response->holders = rpc_alloc(watch->rpc, result->n_holders * sizeof(Mcomp__Api__V1__LockHolder *))))
+    if (result->n_holders &&
+        !(response->holders = rpc_alloc(watch->rpc, result->n_holders * sizeof(Mcomp__Api__V1__LockHolder *))))
         return false;
     for (size_t i = 0; i < result->n_holders; i++)
         if (!(response->holders[i] = copy_holder(watch->rpc, result->holders[i])))
@@ -96,7 +99,8 @@ static void poll_holders(void *arg);
 static void on_polled(void *arg, const struct mcomp_completion *completion)
 {
     struct watch *watch = arg;
-    bool was_interrupted = completion->status == MCOMP_CANCELLED && watch->holders.wait_ms && rpc_is_interrupted(watch->rpc);
+    bool was_interrupted =
+        completion->status == MCOMP_CANCELLED && watch->holders.wait_ms && rpc_is_interrupted(watch->rpc);
     watch->polling = false;
     if (completion->status != MCOMP_OK && !was_interrupted)
         rpc_fail_with(watch->rpc, completion->error, MCOMP_NOT_DONE);
@@ -113,14 +117,17 @@ static void poll_holders(void *arg)
     struct watch *watch = arg;
     watch->holders = (Mcomp__V1__Holders)MCOMP__V1__HOLDERS__INIT;
     watch->holders.address = watch->lookup.address;
-    watch->holders.seen = watch->seen.numbers[AT_ADDRESS] == watch->lookup.address ? watch->seen.numbers[AT_VERSION] : 0;
+    watch->holders.seen =
+        watch->seen.numbers[AT_ADDRESS] == watch->lookup.address ? watch->seen.numbers[AT_VERSION] : 0;
     watch->holders.wait_ms = next_wait_ms(watch);
     watch->query = query_create(WIRE_OP_HOLDERS, &watch->holders, read_holders, watch);
     watch->polling = true;
-    lock_send(watch->rpc, watch->holders.address, WIRE_OP_HOLDERS, &watch->query, rpc_time_left_ms(watch->rpc), on_polled);
+    lock_send(watch->rpc, watch->holders.address, WIRE_OP_HOLDERS, &watch->query, rpc_time_left_ms(watch->rpc),
+              on_polled);
 }
 
-/** At shutdown, replaces a waiting query with one that is answered at once. An empty response would say that the lock is free. */
+/** At shutdown, replaces a waiting query with one that is answered at once. An empty response would say that the lock
+ *  is free. */
 static void on_interrupt(void *arg)
 {
     struct watch *watch = arg;
@@ -139,12 +146,14 @@ void handle_watch_lock(struct rpc *rpc, const ProtobufCMessage *message)
         return;
     }
     if (request->watch_token.len && !token_parse(&watch->seen, TOKEN_LOCK_WATCH, request->watch_token)) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "watch_token is not valid: pass the one from the previous response, or leave it empty");
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
+                 "watch_token is not valid: pass the one from the previous response, or leave it empty");
         return;
     }
     watch->rpc = rpc;
     watch->wait_until_ns = clock_mono_ns() + rpc_start_long_poll(rpc, (uint32_t)request->wait_ms) * NS_PER_MS;
-    watch->lookup = (struct lock_lookup){.rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = poll_holders, .arg = watch};
+    watch->lookup = (struct lock_lookup){
+        .rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = poll_holders, .arg = watch};
     rpc_on_interrupt(rpc, on_interrupt, watch);
     lock_look_up(&watch->lookup);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Random corruption of a voter's files: the store either opens with every durable vote and entry, or fails to open and leaves the files untouched. */
+/** Random corruption of a voter's files: the store either opens with every durable vote and entry, or fails to open and
+ *  leaves the files untouched. */
 /* clang-format off: cmocka.h needs these before it */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -65,7 +66,8 @@ static int setup(void **state)
     assert_non_null(mkdtemp(fixture->directory));
     assert_int_equal(store_open(&store, fixture->directory, "grid", 1, &err), MCOMP_OK);
     for (uint64_t index = 1; index <= ENTRIES; index++) {
-        assert_true(store_set_vote(&store, index / 4, 7) && store_put(&store, index, index / 4, 1, &index, sizeof index));
+        assert_true(store_set_vote(&store, index / 4, 7) &&
+                    store_put(&store, index, index / 4, 1, &index, sizeof index));
         assert_int_equal(store_sync(&store, &err), MCOMP_OK);
         if (index == ENTRIES - 1)
             load(&fixture->early_log, fixture->directory, "log");
@@ -86,7 +88,8 @@ static int teardown(void **state)
     return rc;
 }
 
-/** Writes both files and opens the store. Returns true if it opens, with all entries intact, and false if it is rejected. */
+/** Writes both files and opens the store. Returns true if it opens, with all entries intact, and false if it is
+ *  rejected. */
 static bool try_open(const struct fixture *fixture, const struct file *log, const struct file *watermark)
 {
     struct store store;
@@ -172,7 +175,8 @@ static void torn_frame_is_dropped(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(damaged_log_never_loses_an_entry), cmocka_unit_test(damaged_watermark_is_tolerated),
-                                       cmocka_unit_test(damage_before_a_valid_frame_needs_no_watermark), cmocka_unit_test(torn_frame_is_dropped)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(damaged_log_never_loses_an_entry), cmocka_unit_test(damaged_watermark_is_tolerated),
+        cmocka_unit_test(damage_before_a_valid_frame_needs_no_watermark), cmocka_unit_test(torn_frame_is_dropped)};
     return cmocka_run_group_tests_name("council-log", tests, setup, teardown);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The change stream: applying it to another segment yields the same bytes, and a server can take that segment over after any record. */
+/** The change stream: applying it to another segment yields the same bytes, and a server can take that segment over
+ *  after any record. */
 #include <pthread.h>
 #include <sched.h>
 #include <stdlib.h>
@@ -16,7 +17,8 @@
 #define ADDS (UNDER_TSAN || UNDER_ASAN ? 2000u : 30000u)
 #define DRAIN_MS 20u /* a freeze may never drain: a prepared transaction may belong to an actor that has finished */
 #define CHECK_INTERVAL 8u /* check takeover after one record in this many, because attaching is slow */
-#define LONG_BYTES (UINT64_C(150) << 10) /* the lane record is too long for the units, so it goes to the overflow area */
+/* the lane record is too long for the units, so it goes to the overflow area */
+#define LONG_BYTES (UINT64_C(150) << 10)
 
 static void run_random_workload(struct follower *follower, bool fill)
 {
@@ -54,7 +56,8 @@ static void copy_is_equal_after_a_random_run(void **state)
     run_random_workload(*state, false);
 }
 
-/* Resyncs the copy while the segment is idle. Asserts that all stripes differed if `differ` is true, and otherwise that none did. */
+/* Resyncs the copy while the segment is idle. Asserts that all stripes differed if `differ` is true, and otherwise that
+ * none did. */
 static void resync_while_idle(struct follower *follower, bool differ)
 {
     pthread_t consumer;
@@ -92,9 +95,11 @@ static void latest_primary_has_higher_generation(void **state)
     segment_bump_generation(copies[0]);
     resync_while_idle(follower, false);
     assert_true(atomic_load(&copies[0]->header->copy.generation) > atomic_load(&copies[1]->header->copy.generation));
-    for (unsigned i = 1; i < 5; i++) { /* the two take over from each other in turn; the old primary keeps its generation */
+    /* the two take over from each other in turn; the old primary keeps its generation */
+    for (unsigned i = 1; i < 5; i++) {
         segment_bump_generation(copies[i % 2]);
-        assert_true(atomic_load(&copies[i % 2]->header->copy.generation) > atomic_load(&copies[(i + 1) % 2]->header->copy.generation));
+        assert_true(atomic_load(&copies[i % 2]->header->copy.generation) >
+                    atomic_load(&copies[(i + 1) % 2]->header->copy.generation));
     }
 }
 
@@ -163,7 +168,8 @@ static void stripes_are_recorded_once_the_copy_has_them(void **state)
     assert_int_equal(segment_changes_end(segment), end);
     assert_int_equal(segment_resync_checksums(segment, 9, 0, segment_stripe_count(segment), &err), MCOMP_OK);
     end = segment_changes_end(segment);
-    DONE(segment_write(segment, 0, 0, 600, actor_data + 1, true)); /* recorded, because the stripe may turn out to be equal */
+    /* recorded, because the stripe may turn out to be equal */
+    DONE(segment_write(segment, 0, 0, 600, actor_data + 1, true));
     assert_true(segment_changes_end(segment) > end);
     follower_consume_all(follower);
     end = segment_changes_end(segment);
@@ -174,7 +180,8 @@ static void stripes_are_recorded_once_the_copy_has_them(void **state)
     end = segment_changes_end(segment);
     DONE(segment_add(segment, 0, second, 1, &found, true));
     assert_int_equal(segment_changes_end(segment), end);
-    DONE(segment_write(segment, 0, second - 4, 8, actor_data, true)); /* recorded, because it overlaps the first stripe */
+    /* recorded, because it overlaps the first stripe */
+    DONE(segment_write(segment, 0, second - 4, 8, actor_data, true));
     assert_true(segment_changes_end(segment) > end);
     for (uint32_t stripe = 1; stripe < segment_stripe_count(segment); stripe++)
         segment_resync_stripe(segment, stripe);
@@ -226,7 +233,10 @@ static void recording_can_be_toggled_under_load(void **state)
             consumer = restart_recording(follower);
             if (i % 2 == 0) {
                 segment_resync_begin(segment);
-                assert_int_equal(segment_resync_checksums(segment, 5, 0, (uint32_t)(fixture_random(&random) % segment_stripe_count(segment)), &err), MCOMP_OK);
+                assert_int_equal(
+                    segment_resync_checksums(segment, 5, 0,
+                                             (uint32_t)(fixture_random(&random) % segment_stripe_count(segment)), &err),
+                    MCOMP_OK);
             }
             stop_recording(follower, consumer);
         }
@@ -343,7 +353,8 @@ static void lane_is_cleared_before_its_storage_is_freed(void **state)
     static uint8_t answer[LONG_BYTES];
     struct lane_id id = txn_open(segment, 1);
     const struct layout_lane *copied = &follower->copy->sessions.table[id.session].lane[id.lane];
-    const uint64_t lengths[] = {600, LONG_BYTES, 1}; /* 600 bytes fit in the units; LONG_BYTES needs the overflow area */
+    /* 600 bytes fit in the units; LONG_BYTES needs the overflow area */
+    const uint64_t lengths[] = {600, LONG_BYTES, 1};
     for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++, id.sequence++) {
         struct txn_item read[] = {READ(0, lengths[i])};
         struct segment_items items = ITEMS(read, answer);
@@ -443,13 +454,15 @@ static void bad_records_are_refused(void **state)
     const uint8_t *records;
     DONE(segment_write(segment, 0, 0, 5, "hello", true));
     size_t size = segment_changes_get(segment, 0, 1 << 20, &records);
-    assert_int_equal(segment_apply(copy, 7, 8, records, size, &err), MCOMP_FAILED_PRECONDITION); /* not the next position */
+    /* not the next position */
+    assert_int_equal(segment_apply(copy, 7, 8, records, size, &err), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(segment_apply(copy, 7, 0, records, size - 8, &err), MCOMP_DATA_LOSS);
     assert_int_equal(segment_apply(copy, 7, 0, records, size, &err), MCOMP_OK);
-    assert_int_equal(segment_apply(copy, 8, 0, records, size, &err), MCOMP_FAILED_PRECONDITION); /* wrong primary epoch */
+    /* wrong primary epoch */
+    assert_int_equal(segment_apply(copy, 8, 0, records, size, &err), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(segment_apply(copy, 7, 0, records, size, &err), MCOMP_OK); /* already applied, so skipped */
     const struct change_range bad[] = {
-        {0, 8},                                              /* the header's magic */
+        {0, 8}, /* the header's magic */
         {offsetof(struct layout_header, ready), 4},
         {(uint64_t)(copy->redo - copy->object.base), 8},
         {(uint64_t)(copy->bytes + copy->size - copy->object.base) - 4, 8}, /* past the end of the data */
@@ -484,7 +497,8 @@ static void corrupt_records_cannot_change_protected_sections(void **state)
     struct follower *follower = *state;
     struct segment *segment = follower->fixture->segment, *copy = follower->copy;
     struct actor *actor = actor_create(segment, 0, 300);
-    const struct layout_section *stripes = layout_section(copy->header->fixed.section, copy->header->fixed.section_count, LAYOUT_STRIPES);
+    const struct layout_section *stripes =
+        layout_section(copy->header->fixed.section, copy->header->fixed.section_count, LAYOUT_STRIPES);
     static uint8_t fixed[1088], bytes[20000];
     struct err err;
     const uint8_t *records;
@@ -496,7 +510,9 @@ static void corrupt_records_cannot_change_protected_sections(void **state)
             uint64_t reign, first = segment_applied_position(copy, &reign);
             memcpy(bytes, records, size);
             for (uint64_t i = 0; i <= round % 4; i++)
-                bytes[actor_random(actor, i % 2 ? size : size < 100 ? size : 100)] ^= (uint8_t)(1u << actor_random(actor, 8));
+                bytes[actor_random(actor, i % 2        ? size
+                                          : size < 100 ? size
+                                                       : 100)] ^= (uint8_t)(1u << actor_random(actor, 8));
             *(segment_apply(copy, FOLLOWER_EPOCH, first, bytes, size, &err) == MCOMP_OK ? &applied : &refused) += 1;
         }
         assert_memory_equal(copy->header, fixed, sizeof fixed);
@@ -526,7 +542,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(abandoned_ring_blocks_no_writer, follower_setup, follower_teardown),
         cmocka_unit_test_setup_teardown(borrowed_ring_is_zeroed_on_close, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(bad_records_are_refused, follower_setup, follower_teardown),
-        cmocka_unit_test_setup_teardown(corrupt_records_cannot_change_protected_sections, follower_setup, follower_teardown),
+        cmocka_unit_test_setup_teardown(corrupt_records_cannot_change_protected_sections, follower_setup,
+                                        follower_teardown),
     };
     actor_init_data();
     return cmocka_run_group_tests_name("segment-changes", tests, NULL, NULL);

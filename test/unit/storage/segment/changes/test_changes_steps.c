@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Kills a backup at every store to shared memory while it applies change records. The next server must find all of them applied or none, and continue. */
+/** Kills a backup at every store to shared memory while it applies change records. The next server must find all of
+ *  them applied or none, and continue. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -21,7 +22,8 @@ static void act_apply(void *arg)
 {
     struct record_batch *batch = arg;
     struct err err;
-    if (segment_apply(batch->follower->copy, FOLLOWER_EPOCH, batch->follower->applied, batch->records, batch->bytes, &err) != MCOMP_OK)
+    if (segment_apply(batch->follower->copy, FOLLOWER_EPOCH, batch->follower->applied, batch->records, batch->bytes,
+                      &err) != MCOMP_OK)
         _exit(1);
 }
 
@@ -37,7 +39,8 @@ static void rewind_copy(struct follower *follower, const uint8_t *saved, size_t 
 {
     open_copy(follower);
     struct segment *copy = follower->copy;
-    memcpy(copy->object.base + offsetof(struct layout_header, copy), saved + offsetof(struct layout_header, copy), sizeof copy->header->copy);
+    memcpy(copy->object.base + offsetof(struct layout_header, copy), saved + offsetof(struct layout_header, copy),
+           sizeof copy->header->copy);
     memcpy(copy->object.base + LAYOUT_HEADER_BYTES, saved + LAYOUT_HEADER_BYTES, saved_bytes - LAYOUT_HEADER_BYTES);
     memset(copy->redo, 0, 4096);
     stepper_forget();
@@ -70,7 +73,9 @@ static void applying_records_is_crash_atomic(void **state)
     struct lane_id id = txn_open(segment, 1);
     struct lane_view view;
     uint8_t answer[100];
-    struct txn_item list[] = {READ(0, 90), WRITE(OFFSET, 60, "sixty bytes that lie on both sides of the border of a stripe"), WRITE(3000, 13, "thirteenbytes")};
+    struct txn_item list[] = {READ(0, 90),
+                              WRITE(OFFSET, 60, "sixty bytes that lie on both sides of the border of a stripe"),
+                              WRITE(3000, 13, "thirteenbytes")};
     struct segment_items items = ITEMS(list, answer);
     DONE(segment_write(segment, 0, 0, 10, "0123456789", true));
     follower_consume_all(follower);
@@ -147,7 +152,8 @@ static int teardown(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(applying_records_is_crash_atomic, setup, teardown),
-                                       cmocka_unit_test_setup_teardown(applying_checksums_is_crash_atomic, setup, teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(applying_records_is_crash_atomic, setup, teardown),
+        cmocka_unit_test_setup_teardown(applying_checksums_is_crash_atomic, setup, teardown)};
     return cmocka_run_group_tests_name("segment-changes-steps", tests, NULL, NULL);
 }

@@ -45,7 +45,8 @@ static void fill_gap(struct tape *tape, uint64_t seed)
     tape_fill_gap(tape);
 }
 
-/* Simulates a kill that loses some of the latest records, and reopens the segment. Returns the number of stripes missing from the journal. */
+/* Simulates a kill that loses some of the latest records, and reopens the segment. Returns the number of stripes
+ * missing from the journal. */
 static uint32_t kill_server(struct tape *tape, uint64_t *random)
 {
     uint64_t lag = fixture_random(random) % (TAPE_ENDS - 1), count = tape->end_count;
@@ -145,13 +146,15 @@ static void *write_slots(void *arg)
     uint8_t bytes[SLOT_BYTES];
     for (uint32_t i = 0; i < FILLS; i++) {
         memset(bytes, (int)i, sizeof bytes);
-        DONE(segment_write(slot_writer->segment, slot_writer->writer, fixture_random(&random) % SLOTS * SLOT_BYTES, sizeof bytes, bytes, true));
+        DONE(segment_write(slot_writer->segment, slot_writer->writer, fixture_random(&random) % SLOTS * SLOT_BYTES,
+                           sizeof bytes, bytes, true));
     }
     atomic_fetch_sub(slot_writer->left, 1);
     return NULL;
 }
 
-/* Replays the journal and asserts after each record that no slot is torn, since any record could be the last one synced. */
+/* Replays the journal and asserts after each record that no slot is torn, since any record could be the last one
+ * synced. */
 static void assert_no_torn_slots(struct tape *tape)
 {
     struct fixture *fixture = tape->fixture;
@@ -168,7 +171,8 @@ static void assert_no_torn_slots(struct tape *tape)
         memcpy(&bytes, record, sizeof bytes);
         assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, at, record, bytes, &err), MCOMP_OK);
         at += bytes;
-        for (const uint8_t *slot = fixture->segment->bytes; slot < fixture->segment->bytes + SLOTS * SLOT_BYTES; slot += SLOT_BYTES)
+        for (const uint8_t *slot = fixture->segment->bytes; slot < fixture->segment->bytes + SLOTS * SLOT_BYTES;
+             slot += SLOT_BYTES)
             assert_memory_equal(slot, slot + 1, SLOT_BYTES - 1);
     }
 }
@@ -230,10 +234,13 @@ static void unfinished_replay_can_only_be_removed(void **state)
     fixture->options.follow = fixture->options.replay = true;
     fixture_open(fixture);
     segment_replay_begin(fixture->segment, tape->first);
-    assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, tape->end - tape->first, &err), MCOMP_OK);
+    assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records,
+                                   tape->end - tape->first, &err),
+                     MCOMP_OK);
     fixture_close(fixture);
     fixture->options.follow = fixture->options.replay = false;
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL); /* opening fails even though the header shows that all records were applied */
+    /* opening fails even though the header shows that all records were applied */
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL);
     assert_int_equal(segment_find(fixture->grid, fixture->options.node, &found, &err), MCOMP_OK);
     assert_true(found.replaying);
 }
@@ -261,8 +268,12 @@ static void segment_rolls_back_to_mark(void **state)
     fixture->options.follow = fixture->options.replay = true;
     fixture_open(fixture);
     segment_replay_begin(fixture->segment, tape->first);
-    assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, marked - tape->first, &err), MCOMP_OK);
-    assert_int_equal(segment_replay_skip(fixture->segment, tape->records + (marked - tape->first), tape->end - marked, &err), MCOMP_OK);
+    assert_int_equal(
+        segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, marked - tape->first, &err),
+        MCOMP_OK);
+    assert_int_equal(
+        segment_replay_skip(fixture->segment, tape->records + (marked - tape->first), tape->end - marked, &err),
+        MCOMP_OK);
     segment_replay_await_grid(fixture->segment, 12345);
     segment_replay_mark_loss(fixture->segment);
     segment_replay_end(fixture->segment, &(struct segment_journal){.id = TAPE_ID});

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Kills a server at every store to a journaled segment. The next server must record everything that the journal is missing, even if it is killed too and a
- *  third one takes over. */
+/** Kills a server at every store to a journaled segment. The next server must record everything that the journal is
+ *  missing, even if it is killed too and a third one takes over. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -92,8 +92,9 @@ static const struct scenario {
     const char *name;
     void (*begin)(struct segment *segment);
     void (*act)(struct segment *segment);
-} scenarios[] = {{"write", no_setup, write_range}, {"write of a word", no_setup, write_word}, {"execute", no_setup, execute}, {"prepare", no_setup, prepare},
-               {"commit", prepare, commit}, {"fast step", first_fast_step, second_fast_step}};
+} scenarios[] = {{"write", no_setup, write_range}, {"write of a word", no_setup, write_word},
+                 {"execute", no_setup, execute},   {"prepare", no_setup, prepare},
+                 {"commit", prepare, commit},      {"fast step", first_fast_step, second_fast_step}};
 
 struct scenario_run {
     struct tape *tape;
@@ -139,7 +140,8 @@ static void finish_scenario(struct tape *tape)
     tape_compact(tape);
 }
 
-/* Recovers as the next server would, and verifies the journal. Returns the number of stripes that were missing from it. */
+/* Recovers as the next server would, and verifies the journal. Returns the number of stripes that were missing from
+ * it. */
 static uint32_t open_and_compare(struct tape *tape)
 {
     uint32_t lacking = tape_open(tape);
@@ -165,7 +167,8 @@ static void journal_catches_up_after_kill_at_any_point(void **state)
             lacked += lacking > 0;
             assert_true(lacking <= 3);
         }
-        print_message("%s: killed at %lu points, of which %u left stripes that the journal lacked\n", run.scenario->name, (unsigned long)count, lacked);
+        print_message("%s: killed at %lu points, of which %u left stripes that the journal lacked\n",
+                      run.scenario->name, (unsigned long)count, lacked);
         assert_true(count > 5 && (lacked > 3 || run.scenario->act == prepare));
         finish_scenario(tape);
     }
@@ -192,7 +195,8 @@ static void watch_closed(const struct fixture *fixture, const struct layout_head
 static void journal_catches_up_after_kill_during_recovery(void **state)
 {
     struct tape *tape = *state;
-    static const struct scenario *const both[] = {&scenarios[0], &scenarios[4]}; /* an interrupted write, and an interrupted commit */
+    /* an interrupted write, and an interrupted commit */
+    static const struct scenario *const both[] = {&scenarios[0], &scenarios[4]};
     for (size_t i = 0; i < 2; i++) {
         struct scenario_run run = {.tape = tape, .scenario = both[i]};
         size_t points = 0;
@@ -236,7 +240,8 @@ static int teardown(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(journal_catches_up_after_kill_at_any_point, setup, teardown),
-                                       cmocka_unit_test_setup_teardown(journal_catches_up_after_kill_during_recovery, setup, teardown)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(journal_catches_up_after_kill_at_any_point, setup, teardown),
+        cmocka_unit_test_setup_teardown(journal_catches_up_after_kill_during_recovery, setup, teardown)};
     return cmocka_run_group_tests_name("segment-journaled-steps", tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Transactions whose lane records spill into the overflow area: their contents, restarts, and compatibility with older servers. */
+/** Transactions whose lane records spill into the overflow area: their contents, restarts, and compatibility with older
+ *  servers. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -117,12 +118,13 @@ static void committed_pages_are_freed_once(void **state)
     struct sessions *sessions = &fixture->segment->sessions;
     uint32_t kept = sessions->overflow.pages_used;
     assert_in_range(kept, LONG_BYTES / PAGE_BYTES, LONG_BYTES / PAGE_BYTES + 1); /* only the result is retained */
-    sessions->prepared_ns[(uint64_t)id.session * LANES + id.lane] = 0; /* make the record look old */
+    sessions->prepared_ns[(uint64_t)id.session * LANES + id.lane] = 0;           /* make the record look old */
     assert_true(sessions_make_room(sessions, UINT32_MAX));
     fill(4);
     struct lane_id other = prepare_long(fixture, 2); /* reuses the freed pages */
     id.sequence++;
-    txn_prepare_write(fixture->segment, &id, LONG_BYTES, 1, "x", LANE_REASON_NONE); /* releases the lane's previous record */
+    /* releases the lane's previous record */
+    txn_prepare_write(fixture->segment, &id, LONG_BYTES, 1, "x", LANE_REASON_NONE);
     txn_decide(fixture->segment, 0, &other, true);
     assert_bytes(fixture, LONG_BYTES);
 }
@@ -132,7 +134,8 @@ static void committed_lane_is_readable_by_old_servers(void **state)
     struct fixture *fixture = *state;
     struct lane_id id = prepare_long(fixture, 1);
     const struct layout_lane *lane = lane_at(&fixture->segment->sessions, (uint64_t)id.session * LANES + id.lane);
-    assert_true((atomic_load(&lane->word) & 15) > LANE_ABORTED); /* while prepared, old servers must reject the lane, or they would commit without its writes */
+    /* while prepared, old servers must reject the lane, or they would commit without its writes */
+    assert_true((atomic_load(&lane->word) & 15) > LANE_ABORTED);
     txn_decide(fixture->segment, 0, &id, true);
     assert_int_equal(atomic_load(&lane->word), lane_word(id.sequence, LANE_COMMITTED, LANE_REASON_NONE));
     assert_int_equal(lane->participant_count, 2);
@@ -170,7 +173,8 @@ static void old_results_are_evicted_when_full(void **state)
         DONE(txn_execute(segment, 0, &id, &items, &view));
         if (view.state != LANE_COMMITTED)
             break;
-        segment->sessions.prepared_ns[(uint64_t)id.session * LANES + id.lane] = UINT64_MAX / 2; /* keep the record from aging during the test */
+        /* keep the record from aging during the test */
+        segment->sessions.prepared_ns[(uint64_t)id.session * LANES + id.lane] = UINT64_MAX / 2;
     }
     assert_int_equal(view.reason, LANE_MEMORY);
     for (uint32_t i = 0; i < segment->sessions.count * LANES; i++)
@@ -189,7 +193,8 @@ static void old_results_are_evicted_when_full(void **state)
     segment_session_unlock(fixture->segment, first.session);
 }
 
-/* The previous server had a larger max_message, so this transaction's change record exceeds the ring size that is now requested. */
+/* The previous server had a larger max_message, so this transaction's change record exceeds the ring size that is now
+ * requested. */
 static void long_record_of_an_earlier_server_is_recorded(void **state)
 {
     static const uint8_t bytes[8 * FIXTURE_BYTES];
@@ -216,7 +221,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(result_is_retained_until_lane_is_reused, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(interrupted_commit_is_completed, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(committed_pages_are_freed_once, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(committed_lane_is_readable_by_old_servers, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(committed_lane_is_readable_by_old_servers, fixture_setup_open,
+                                        fixture_teardown),
         cmocka_unit_test_setup_teardown(missing_overflow_file_is_data_loss, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(old_results_are_evicted_when_full, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(long_record_of_an_earlier_server_is_recorded, fixture_setup, fixture_teardown),

@@ -13,7 +13,8 @@ static void expect_bytes(struct segment *segment, char low, char high)
     assert_true(found[0] == low && found[1] == high);
 }
 
-/* Increments one byte in each of two spans and returns the old values. Refuses if the first byte is 'z', and does nothing if it is '?'. */
+/* Increments one byte in each of two spans and returns the old values. Refuses if the first byte is 'z', and does
+ * nothing if it is '?'. */
 static enum step_result add_one(struct segment_step *step, const uint8_t *bytes)
 {
     static uint8_t next[2];
@@ -35,8 +36,12 @@ static void step_is_recorded_with_its_stores(void **state)
     struct segment *segment = fixture->segment;
     struct lane_id id = txn_open(segment, 1);
     uint8_t answer[2] = {0};
-    struct segment_step step = {.span = {{2 * STRIPE_BYTES, 20, true}, {0, 20, true}, {20, 5, false}}, .span_count = 3, .answer_bytes = 2, .store_bytes = 2,
-                                .run = add_one, .arg = answer};
+    struct segment_step step = {.span = {{2 * STRIPE_BYTES, 20, true}, {0, 20, true}, {20, 5, false}},
+                                .span_count = 3,
+                                .answer_bytes = 2,
+                                .store_bytes = 2,
+                                .run = add_one,
+                                .arg = answer};
     struct segment_items items = {.answer = answer, .step = &step};
     struct lane_view view;
     uint64_t bytes;
@@ -67,7 +72,8 @@ static void step_is_recorded_with_its_stores(void **state)
 
 #define LOCKED_BYTES 100u /* bytes that stay locked, from the start of each span */
 
-/** Like add_one(), but increments one byte, for a prepared step. The first span's lines stay read-locked, and the second's write-locked. */
+/** Like add_one(), but increments one byte, for a prepared step. The first span's lines stay read-locked, and the
+ *  second's write-locked. */
 static enum step_result add_one_prepared(struct segment_step *step, const uint8_t *bytes)
 {
     uint8_t *answer = step->arg;
@@ -82,11 +88,13 @@ static enum step_result add_one_prepared(struct segment_step *step, const uint8_
     return next == '?' + 1 ? STEP_NOTHING : next == 'z' + 1 ? STEP_REFUSED : STEP_DONE;
 }
 
-static enum segment_outcome prepare(struct segment *segment, const struct lane_id *id, uint8_t *answer, struct lane_view *view)
+static enum segment_outcome prepare(struct segment *segment, const struct lane_id *id, uint8_t *answer,
+                                    struct lane_view *view)
 {
     static const struct step_span spans[] = {{0, STRIPE_BYTES, false}, {2 * STRIPE_BYTES, STRIPE_BYTES, true}},
                                   kept[] = {{0, LOCKED_BYTES, false}, {2 * STRIPE_BYTES, LOCKED_BYTES, true}};
-    struct segment_step step = {.span_count = 2, .answer_bytes = 1, .store_bytes = 1, .run = add_one_prepared, .arg = answer};
+    struct segment_step step = {
+        .span_count = 2, .answer_bytes = 1, .store_bytes = 1, .run = add_one_prepared, .arg = answer};
     const struct step_arrays wide = {spans, (struct step_store *)(void *)(answer + 8), kept};
     struct segment_items items = {.answer = answer, .step = &step, .wide = &wide};
     return txn_prepare(segment, 0, id, &items, view);
@@ -118,7 +126,8 @@ static void prepared_step_holds_locks_until_decided(void **state)
         assert_int_equal(segment_write(segment, 0, LOCKED_BYTES - 1, 1, "x", true), SEGMENT_LOCKED);
         assert_true(segment_last_conflict(segment, &line, &write) && line == 1 && write);
         assert_int_equal(byte_at(segment, 0), 0);
-        DONE(segment_write(segment, 0, 2 * STRIPE_BYTES + 128, 1, "x", true)); /* this line was inspected but not kept locked */
+        /* this line was inspected but not kept locked */
+        DONE(segment_write(segment, 0, 2 * STRIPE_BYTES + 128, 1, "x", true));
         DONE(prepare(segment, &other, answer, &view));
         assert_int_equal(view.reason, LANE_BUSY);
         other.sequence++;
