@@ -5,7 +5,7 @@ import re
 
 SOURCE = ("CMakeLists.txt", r"^project\(mcomp VERSION (\S+)")
 PLACES = [
-    ("CHANGELOG.md", r"^## (\S+)"),  # the first heading
+    ("CHANGELOG.md", r"^## (\d\S+)"),  # the first version
     ("clients/go/README.md", r"clients/go@v([\d.]+)"),
     ("clients/go/node.go", r'"mcomp-go/([^"]+)"'),
     ("clients/node/README.md", r"mcomp-([\d.]+)\.tgz"),

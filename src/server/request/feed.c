@@ -50,9 +50,11 @@ static void update_needs_all(struct feed *feed)
 static bool drop_consumed(struct feed *feed)
 {
     uint64_t until = UINT64_MAX;
-    for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (at->subscribed && atomic_load(&at->consumed) < until)
-            until = atomic_load(&at->consumed);
+    for (const struct receiver *at = feed->receivers; at; at = at->next) {
+        uint64_t consumed = atomic_load(&at->consumed); /* Load it once: the receiver advances it without the lock. */
+        if (at->subscribed && consumed < until)
+            until = consumed;
+    }
     if (until != UINT64_MAX)
         segment_changes_drop(feed->options.segment, until);
     return until != UINT64_MAX;
@@ -137,9 +139,11 @@ void feed_wake_others(struct feed *feed, const struct receiver *receiver)
 
 uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored)
 {
-    for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->awaited) && atomic_load(&at->stored) < stored)
-            stored = atomic_load(&at->stored);
+    for (const struct receiver *at = feed->receivers; at; at = at->next) {
+        uint64_t position = atomic_load(&at->awaited) ? atomic_load(&at->stored) : UINT64_MAX;
+        if (position < stored)
+            stored = position;
+    }
     return stored;
 }
 

@@ -374,6 +374,39 @@ static void ring_retains_records_for_slowest_receiver(void **state)
     assert_int_equal(feed_position(env->feed), end); /* nothing is recorded */
 }
 
+/** Advances the partner's positions as its thread does, before that thread calls feed_advance(). */
+static void overtake_journal(struct env *env)
+{
+    atomic_store(&env->partner.consumed, feed_position(env->feed));
+    atomic_store(&env->partner.stored, feed_position(env->feed));
+}
+
+/** Leaves the partner two records behind and the journal one. The partner overtakes at the given preemption point. */
+static void prepare_overtaking(struct env *env, uint32_t point)
+{
+    run_remaining_actions(env);
+    write_to(env, 0);
+    consume_all(env, &env->journal);
+    write_to(env, 0);
+    inject_actions(env, point, overtake_journal, UINT32_MAX, NULL);
+}
+
+static void overtaken_receiver_keeps_its_records(void **state)
+{
+    struct env *env = *state;
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
+    await_partner(env);
+    for (uint32_t point = 0; point < POINTS_MAX; point++) {
+        prepare_overtaking(env, point);
+        feed_advance(env->feed, &env->journal);
+        assert_true(pending_bytes(env, &env->journal) > 0);
+        prepare_overtaking(env, point);
+        uint64_t stored = atomic_load(&env->journal.stored);
+        assert_true(feed_confirmed_position(env->feed, stored) <= stored);
+    }
+}
+
 /* Writes far more than the ring holds. */
 static void abandoned_receiver_does_not_block_writers(void **state)
 {
@@ -434,6 +467,7 @@ int main(void)
         TEST(nothing_is_confirmed_after_primary_is_replaced),
         TEST(shutdown_releases_waiters),
         TEST(ring_retains_records_for_slowest_receiver),
+        TEST(overtaken_receiver_keeps_its_records),
         TEST(abandoned_receiver_does_not_block_writers),
         TEST(journal_gets_changes_that_resync_would_skip),
     };
