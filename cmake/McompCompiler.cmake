@@ -20,6 +20,19 @@ endif()
 if(MCOMP_SANITIZE)
   add_compile_options(-fsanitize=${MCOMP_SANITIZE} -fno-omit-frame-pointer -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${MCOMP_SANITIZE})
+  # Tests start thousands of programs, which would otherwise each relocate the sanitizers' tables.
+  add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
+endif()
+if(MCOMP_SANITIZE STREQUAL thread AND CMAKE_C_COMPILER_ID STREQUAL Clang)
+  add_compile_definitions(__SANITIZE_THREAD__=1) # as gcc does
+elseif(MCOMP_SANITIZE STREQUAL thread)
+  add_compile_options(-Wno-tsan) # the fences of copy.h order only atomic accesses
+endif()
+# UBSan's checks of each pointer access dominate the size and start-up time of a program, and mostly repeat those of AddressSanitizer. mcomp_part() enables
+# them only for the code that computes addresses in shared memory and files. Fuzz targets have them everywhere.
+set(pointer_checks null,alignment,pointer-overflow,object-size)
+if(MCOMP_SANITIZE MATCHES undefined)
+  add_compile_options(-fno-sanitize=${pointer_checks})
 endif()
 
 if(MCOMP_FUZZ)
@@ -41,5 +54,8 @@ function(mcomp_part name)
   list(REMOVE_ITEM sources ${PART_EXCEPT} "")
   add_library(mcomp_${name} STATIC ${sources})
   target_link_libraries(mcomp_${name} PUBLIC ${PART_LINK} PRIVATE mcomp_flags)
+  if(MCOMP_SANITIZE MATCHES undefined AND CMAKE_CURRENT_SOURCE_DIR MATCHES "/src/(core|storage)$")
+    target_compile_options(mcomp_${name} PRIVATE -fsanitize=${pointer_checks})
+  endif()
   target_include_directories(mcomp_${name} PUBLIC ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/src)
 endfunction()

@@ -30,3 +30,8 @@ endforeach()
 add_library(mcomp_services STATIC ${generated_services})
 target_include_directories(mcomp_services SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(mcomp_services PUBLIC PkgConfig::PROTOBUF_C)
+
+if(MCOMP_SANITIZE) # The generated code is mostly tables for libprotobuf-c, which is not instrumented either.
+  target_compile_options(mcomp_proto PRIVATE -fno-sanitize=all)
+  target_compile_options(mcomp_services PRIVATE -fno-sanitize=all)
+endif()

@@ -15,7 +15,7 @@
 #include "cli/output/output.h"
 #include "config/config.h"
 
-static void tell(const struct cli *cli, const char *format, va_list args)
+PRINTF_LIKE(2, 0) static void tell(const struct cli *cli, const char *format, va_list args)
 {
     char text[2 * MCOMP_ERROR_TEXT_BYTES];
     vsnprintf(text, sizeof text, format, args);

@@ -393,4 +393,5 @@ static struct nbdkit_plugin plugin = {
     .flush = plugin_flush,
 };
 
+struct nbdkit_plugin *plugin_init(void); /* defined by the macro below */
 NBDKIT_REGISTER_PLUGIN(plugin)

@@ -3,8 +3,8 @@
  *
  *  A reader that works by sequence numbers (operations.c) copies first and finds out afterwards whether a writer was there; then it throws
  *  the copy away. C11 calls such plain accesses a data race. The two ways out:
- *  - Under ThreadSanitizer every access to the segment's bytes here is an atomic load (acquire) or store (release) of a byte or an aligned
- *    word. That is a program without races by the letter of C11, with the orders that a sequence lock needs (H.-J. Boehm, "Can seqlocks get
+ *  - Under ThreadSanitizer every access to the segment's bytes here is a relaxed atomic load or store of a byte or an aligned
+ *    word. That is a program without races by the letter of C11, with the fences that a sequence lock needs (H.-J. Boehm, "Can seqlocks get
  *    along with programming language memory models?", 2012), so ThreadSanitizer checks everything round it.
  *  - Otherwise memcpy, which is several times faster. The compilers we use (gcc, clang) treat a memcpy of variable length as a call that
  *    reads one block and writes the other, they neither repeat nor invent reads of its source afterwards, and they move it across
@@ -35,17 +35,13 @@
 /** Between the store that makes a sequence odd (or a redo record valid) and the first store into the segment's bytes. */
 static inline void copy_fence_before_stores(void)
 {
-#if !COPY_ATOMICALLY
     atomic_thread_fence(memory_order_release);
-#endif
 }
 
 /** Between the last load of the segment's bytes and the load that checks the sequence. */
 static inline void copy_fence_after_loads(void)
 {
-#if !COPY_ATOMICALLY
     atomic_thread_fence(memory_order_acquire);
-#endif
 }
 
 /** Keep the compiler from moving stores across. Enough where only a crash of this thread could tell the difference: a killed thread
@@ -68,14 +64,14 @@ static inline void copy_in(void *shared, const void *from, size_t bytes)
     uint8_t *to = shared;
     const uint8_t *at = from;
     for (; bytes > 0 && ((uintptr_t)to % 8 != 0 || bytes < 8); bytes--)
-        __atomic_store_n(to++, *at++, __ATOMIC_RELEASE);
+        __atomic_store_n(to++, *at++, __ATOMIC_RELAXED);
     for (; bytes >= 8; bytes -= 8, to += 8, at += 8) {
         uint64_t word;
         memcpy(&word, at, sizeof word);
-        __atomic_store_n((uint64_t *)(void *)to, word, __ATOMIC_RELEASE);
+        __atomic_store_n((uint64_t *)(void *)to, word, __ATOMIC_RELAXED);
     }
     for (; bytes > 0; bytes--)
-        __atomic_store_n(to++, *at++, __ATOMIC_RELEASE);
+        __atomic_store_n(to++, *at++, __ATOMIC_RELAXED);
 }
 
 static inline void copy_out(void *to, const void *shared, size_t bytes)
@@ -83,20 +79,22 @@ static inline void copy_out(void *to, const void *shared, size_t bytes)
     uint8_t *at = to;
     const uint8_t *from = shared;
     for (; bytes > 0 && ((uintptr_t)from % 8 != 0 || bytes < 8); bytes--)
-        *at++ = __atomic_load_n(from++, __ATOMIC_ACQUIRE);
+        *at++ = __atomic_load_n(from++, __ATOMIC_RELAXED);
     for (; bytes >= 8; bytes -= 8, from += 8, at += 8) {
-        uint64_t word = __atomic_load_n((const uint64_t *)(const void *)from, __ATOMIC_ACQUIRE);
+        uint64_t word = __atomic_load_n((const uint64_t *)(const void *)from, __ATOMIC_RELAXED);
         memcpy(at, &word, sizeof word);
     }
     for (; bytes > 0; bytes--)
-        *at++ = __atomic_load_n(from++, __ATOMIC_ACQUIRE);
+        *at++ = __atomic_load_n(from++, __ATOMIC_RELAXED);
 }
 
 static inline void copy_zeros(void *shared, size_t bytes)
 {
     uint8_t *to = shared;
+    for (; bytes >= 8 && (uintptr_t)to % 8 == 0; bytes -= 8, to += 8)
+        __atomic_store_n((uint64_t *)(void *)to, 0, __ATOMIC_RELAXED);
     for (; bytes > 0; bytes--)
-        __atomic_store_n(to++, 0, __ATOMIC_RELEASE);
+        __atomic_store_n(to++, 0, __ATOMIC_RELAXED);
 }
 
 #define COPY_STORE_ORDER __ATOMIC_RELEASE

@@ -441,7 +441,7 @@ static void addresses_that_are_of_no_use(void **state)
     (void)state;
     assert_int_equal(mcomp_connect(&grid, " ,", &fixture_options, &fixture.error), MCOMP_INVALID_ARGUMENT);
     assert_int_equal(mcomp_connect(&grid, "host", &fixture_options, &fixture.error), MCOMP_INVALID_ARGUMENT);
-    SCRIPT(1, {FAKE_ANSWER}, {FAKE_STATUS, 2, MCOMP_WRONG_NODE}); /* which names node 77 */
+    SCRIPT(1, {.action = FAKE_ANSWER}, {FAKE_STATUS, 2, MCOMP_WRONG_NODE}); /* which names node 77 */
     assert_int_equal(mcomp_connect(&grid, second, &fixture_options, &fixture.error), MCOMP_FAILED_PRECONDITION);
     assert_contains(fixture.error.text, "does not say where node 0 is");
     snprintf(turned, sizeof turned, "%s,%s,%s", second, third, first);

@@ -198,7 +198,7 @@ static void no_put_is_lost(void **state)
 
 /* ---- entries that move between the lookup and the locking of the block ---- */
 
-static const struct executor *mover; /* If set, moves entries when the fast path reads the clock. */
+static _Thread_local const struct executor *mover; /* If set, moves entries when the fast path reads the clock. */
 
 struct structure_time __real_structure_time_of(const struct dict_clock *clock);
 struct structure_time __wrap_structure_time_of(const struct dict_clock *clock);
