@@ -3,6 +3,12 @@ mcomp_pkg(CMOCKA cmocka libcmocka-dev)
 
 set(python_environment "PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}") # for the package test/lib
 
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold MCOMP_HAS_GOLD)
+if(MCOMP_HAS_GOLD AND NOT CMAKE_CROSSCOMPILING) # links the hundreds of test programs several times faster
+  add_link_options(-fuse-ld=gold)
+endif()
+
 add_custom_target(unit_tests) # the programs of all
 
 # mcomp_label_by_directory(TEST FILE): labels the test with the file's directory below test/, such as unit/core/txn.
@@ -11,6 +17,29 @@ function(mcomp_label_by_directory test file)
   get_filename_component(directory ${path} DIRECTORY)
   file(RELATIVE_PATH label ${PROJECT_SOURCE_DIR}/test ${directory})
   set_tests_properties(${test} PROPERTIES LABELS ${label})
+endfunction()
+
+# mcomp_label_in_asan(TEST SCRIPT): the AddressSanitizer build runs this test too, so `scripts/test rest` omits it, unless the script checks less there.
+function(mcomp_label_in_asan test script)
+  file(STRINGS ${script} differences REGEX "sanitized\\(|MCOMP_SANITIZE")
+  if(NOT differences)
+    set_property(TEST ${test} APPEND PROPERTY LABELS in-asan)
+  endif()
+endfunction()
+
+# mcomp_long_under(SANITIZER PREFIX NAMES...): under this sanitizer, the directory's tests PREFIX-NAME run only in `scripts/test long`. Use it for costly tests
+# whose code cheaper ones mostly reach too.
+function(mcomp_long_under sanitizer prefix)
+  list(TRANSFORM ARGN PREPEND ${prefix}-)
+  foreach(test ${ARGN})
+    if(MCOMP_SANITIZE MATCHES ${sanitizer})
+      set_property(TEST ${test} APPEND PROPERTY LABELS long)
+    elseif(NOT MCOMP_SANITIZE AND sanitizer STREQUAL address)
+      get_test_property(${test} LABELS labels)
+      list(REMOVE_ITEM labels in-asan)
+      set_property(TEST ${test} PROPERTY LABELS ${labels})
+    endif()
+  endforeach()
 endfunction()
 
 # mcomp_unit_test(NAME SOURCES... LINK LIBS...): one cmocka program, run by ctest as unit-NAME.

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from lib.durable import DurableGrid
-from lib.grid import Grid
+from lib.grid import Grid, sanitized
 from lib.journaled import Journaled
 from lib.python_client import mcomp
 from lib.replicated import HOME, SECOND, ReplicatedGrid
@@ -26,7 +26,8 @@ from lib.waiting import PATIENCE_S, idle, wait_until
 
 MIB = 1 << 20
 SEGMENT_BYTES = 12 * MIB
-INITIAL_NODES, FINAL_NODES = 3, 6
+INITIAL_NODES = 3
+FINAL_NODES = 4 if sanitized() else 6  # twelve instrumented servers with TLS overload two cores
 VALUE_BYTES, LONG_VALUE_BYTES = 3000, 24000
 FILL_KEYS = 660  # 12 MiB, since three of four values are long
 KINDS = ("memory", "journal", "copies", "copies-journal")

@@ -9,9 +9,10 @@ from unittest import mock
 
 from faults.bank import growing_bank
 from lib import case
+from lib.grid import sanitized
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
-ROUNDS = case.scale(growing_bank.ROUNDS, 4)
+ROUNDS = case.scale(growing_bank.ROUNDS, 2)
 
 
 class GrowingBank(unittest.TestCase):
@@ -21,7 +22,7 @@ class GrowingBank(unittest.TestCase):
     def test_sum_is_exact_in_the_production_setup(self):
         """Two copies, journals, TLS and two I/O threads."""
         with mock.patch.dict(os.environ, MCOMP_TEST_TLS="1", MCOMP_TEST_IO_THREADS="2"):
-            growing_bank.run(copies=2, journal=True, rounds=ROUNDS, seed=SEED)
+            growing_bank.run(copies=2, journal=True, clients=1 if sanitized() else 3, rounds=ROUNDS, seed=SEED)
 
 
 if __name__ == "__main__":
