@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Completion offers what help tells, for each command, in a real shell."""
+import functools
 import os
 import pty
 import re
@@ -13,9 +14,14 @@ from cli import commands, environment, run
 from lib import case
 
 
+@functools.cache
+def completion_script():
+    return run("completion", "bash").stdout
+
+
 def complete(*words):
     """What bash offers behind these words; the last one may be a beginning."""
-    script = run("completion", "bash").stdout + """
+    script = completion_script() + """
 COMP_WORDS=("$@") COMP_CWORD=$(($# - 1))
 _mcomp
 printf '%s\\n' "${COMPREPLY[@]}"
@@ -94,9 +100,12 @@ class Completion(unittest.TestCase):
 
     def test_files_where_files_belong(self):
         """Wherever help has FILE, PATH or DIR, and nowhere else."""
+        common = set.intersection(*(set(re.findall(r"--([a-z-]+)", run(name, "--help").stdout)) for name in ("read", "status", "top")))
         for name in commands():
             text = run(*name.split(), "--help").stdout
             for letter, option, value in re.findall(r"^ +(?:-(\w), )?--([a-z-]+) ([A-Z:]+)", text, re.M):
+                if option in common and name not in ("read", "snapshot read"):  # all commands share these options
+                    continue
                 forms = [(f"--{option}",), (f"--{option}", "=")] + ([(f"-{letter}",)] if letter else [])
                 for form in forms:
                     offered = complete(*name.split(), *form, "/etc")

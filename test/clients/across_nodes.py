@@ -28,9 +28,9 @@ from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
-FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # faults per round
+FAULTS = int(os.environ.get("MCOMP_FAULTS", case.scale(4, 2)))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
-COUNTS = {"transfer": 200, "put": 80}
+COUNTS = {"transfer": case.scale(200, 80), "put": case.scale(80, 30)}
 ENDLESS = 10**9
 # the node that holds each region
 REGION_NODES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}

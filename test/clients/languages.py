@@ -50,5 +50,6 @@ def environment(config: str) -> dict[str, str]:
         **os.environ,
         "MCOMP_CONFIG": config,
         "MCOMP_CLIENT": client,
+        "NODE_EXTRA_CA_CERTS": "",  # loading them would dominate the start-up of node
         "PYTHONPATH": os.path.join(TOP, "clients", "python"),
     }

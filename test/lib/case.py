@@ -13,6 +13,11 @@ def scale(full, least=1):
     return max(least, int(full * float(os.environ.get("MCOMP_TEST_SCALE") or "1")))
 
 
+def is_short_run():
+    """Returns True unless tests run all their rounds."""
+    return scale(100) < 100
+
+
 def _time_is_up(*_):
     raise TimeoutError("the time for this test file is up ($MCOMP_TEST_TIMEOUT)")
 

@@ -9,6 +9,7 @@ MCOMP_TEST_IO_THREADS sets server.io_threads in grids that do not set it themsel
 With snapd=True each node has a snapshot process too. Ports are chosen by the kernel and held for the grid's life, readiness is waited for, and
 leaving the block checks that every daemon ended in order, that no sanitizer found anything, and that nothing is left in /dev/shm.
 """
+import glob
 import os
 import secrets
 import select
@@ -22,6 +23,7 @@ import time
 import traceback
 import unittest
 
+from lib import case
 from lib.certificates import Authority
 from lib.snapshots import late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
@@ -439,7 +441,11 @@ class Grid:
         faults = []
         for server in self.past:
             server.dispose()
-        if self.ports:
+        if case.is_short_run():  # saves one process for each server; full runs also check that --reset leaves nothing behind
+            for name in self.names:
+                for path in glob.glob(f"{SHARED_MEMORY}/*mcomp.{glob.escape(name)}.*"):
+                    os.unlink(path)
+        elif self.ports:
             faults = self._remove_segments()
         for port in [*self.ports, *self.snapshot_ports]:
             port.close()

@@ -164,6 +164,7 @@ class DirectReads(unittest.TestCase):
             grid.servers[0].wait()
             with open(os.path.join(os.path.dirname(grid.config), "ops.log"), encoding="utf-8") as log:
                 self.assertIn(f"client=unix:{os.getpid()} op=write", log.read())
+            grid.write_config(server="")  # `mcomp status` needs more than one connection
             grid.restart()
             self.assertEqual(client.write(0, b"12345678"), OK)
             self.assertTrue(client.uses_unix())

@@ -217,6 +217,8 @@ class Past(unittest.TestCase):
                         flush=True,
                     )
                     self.assertLessEqual(shown, timestamp)
+                    chain.stopping = True  # one fetch under load is enough
+                    clients.terminate()
             finally:
                 chain.stopping = True
                 chain.join()

@@ -6,6 +6,7 @@ import math
 import signal
 import socket
 import threading
+import unittest
 
 from lib import case, releases
 from lib.journaled import Journaled
@@ -197,6 +198,9 @@ class DirectoryNode(Case):
         self.assertEqual({self.status_of_read(shop, region.address) for region in regions}, {"OK"})
         self.assertNotEqual(self.at_directory("node", "list_regions")["next_slot"], 0)
 
+
+class PreviousRelease(Case):
+    @unittest.skipIf(case.is_short_run(), "builds the previous release: scripts/test long full-grid")
     def test_an_older_server_there_grants_nothing(self):
         older_server = releases.server("5ace7b0")
         self.start()
