@@ -25,7 +25,6 @@ MIB = 1 << 20
 GIB = 1 << 30
 K = 8 * MIB
 ENGINE = None  # an engine.Engine, set by run
-BRIEF = False  # leave out the tests that only `scripts/test image` runs; set by run
 LIVE = []
 
 SERVERS = [f"mcompd-{i}" for i in range(NODES)]

@@ -18,6 +18,8 @@ from lib import network  # noqa: E402
 from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 
 BASE = "debian:bookworm-slim"
+BASE_ARCHIVE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-test", "bookworm.tar")  # if BASE cannot be pulled
+BASE_ARCHIVE_MAX_AGE_S = 7 * 86400
 OF = "MCOMP_CLUSTER_OF"  # in the environment: "release" for an image with the programs of that build, instead of compiling in the image
 INSIDE = "MCOMP_TEST_ENGINE"  # in the environment of a program that is in these name spaces: the folder of its engine
 POOL, NAME_SERVER = "10.231.0.0/16", "10.231.255.254"
@@ -153,9 +155,11 @@ class Engine:
             pass
         if os.geteuid() != 0 or not shutil.which("debootstrap"):
             raise Missing(f"{BASE}, which cannot be pulled, or root and debootstrap to make one: apt-get install debootstrap")
-        say("it cannot be pulled; making one by debootstrap")
+        say("it cannot be pulled; using one from debootstrap")
         self.base = f"mcomp-test-base:{os.getpid()}"
-        self._make_base()
+        if not os.path.exists(BASE_ARCHIVE) or time.time() - os.path.getmtime(BASE_ARCHIVE) > BASE_ARCHIVE_MAX_AGE_S:
+            self._make_base()
+        run("docker", "import", BASE_ARCHIVE, self.base)
         self.made.append(self.base)
 
     def _make_base(self):
@@ -170,8 +174,10 @@ class Engine:
                 os.chmod(file.name, 0o755 if "sbin" in name else 0o644)
             left_out = ("./var/cache/apt/archives/*.deb", "./var/lib/apt/lists/*", "./proc/*", "./sys/*", "./dev/*", "./usr/share/doc/*", "./usr/share/info/*",
                         "./usr/share/locale/*", "./usr/share/man/*")
-            with subprocess.Popen(["tar", "-C", folder, *(f"--exclude={name}" for name in left_out), "-c", "."], stdout=subprocess.PIPE) as tar:
-                subprocess.run(["docker", "import", "-", self.base], stdin=tar.stdout, stdout=subprocess.DEVNULL, check=True)
+            os.makedirs(os.path.dirname(BASE_ARCHIVE), exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=os.path.dirname(BASE_ARCHIVE)) as temporary:
+                run("tar", "-C", folder, *(f"--exclude={name}" for name in left_out), "-cf", f"{temporary}/base.tar", ".")
+                os.replace(f"{temporary}/base.tar", BASE_ARCHIVE)
         finally:
             shutil.rmtree(folder, ignore_errors=True)
 

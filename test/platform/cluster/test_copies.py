@@ -61,8 +61,6 @@ class TwoCopies(unittest.TestCase):
 
     @classmethod
     def start(cls, cluster, disk_space):
-        if containers.BRIEF:
-            raise unittest.SkipTest("scripts/test image has it")
         if containers.ENGINE.disk_space() < disk_space:
             raise unittest.SkipTest(f"the journals need {disk_space // GIB} GiB on a disk for the engine's volumes")
         cls.cluster = cls.enterClassContext(cluster())
