@@ -115,6 +115,7 @@ class AcrossNodes(unittest.TestCase):
         self.assertEqual((len(set(history)), len(history) + noted.pop("unlogged", 0)), (len(history), len(jobs)))
         self.assertEqual(noted, {name: COUNTS["put"] for name in names})
 
+    @case.only_in_full_runs
     def test_one_copy(self) -> None:
         def kill(node: int) -> None:
             grid.kill(node)

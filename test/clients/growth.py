@@ -169,6 +169,7 @@ class Growth(unittest.TestCase):
                 program.run("drop", name)
         self.assertEqual(lengths, {MIB + (64 << 10)})
 
+    @case.only_in_full_runs
     def test_lost_parts_are_created_again(self) -> None:
         """The first part is among them. The keys of the other parts stay."""
         self.start(Grid(nodes=3, segment_size=K, migration="full"))
@@ -273,6 +274,7 @@ class Growth(unittest.TestCase):
         self.start(ReplicatedGrid(segment_size=K, tls=False), "url")
         self.check_added_node()
 
+    @case.only_in_full_runs
     def test_snapshots(self) -> None:
         """Each client restores a snapshot from before the join and the splits, and one from after them."""
         self.start(Grid(nodes=2, segment_size=K, migration="full", snapd=True))

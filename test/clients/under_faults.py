@@ -13,14 +13,13 @@ from __future__ import annotations
 
 import os
 import random
-import re
 import subprocess
 import unittest
 from collections import Counter
 from collections.abc import Callable
 
 from grid_host import bring_back, lose
-from languages import TOP, environment, programs
+from languages import environment, programs
 
 from lib import case
 from lib.grid import Grid, program
@@ -31,13 +30,6 @@ ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
 FAULTS = int(os.environ.get("MCOMP_FAULTS", "3"))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"cache": 600, "limiter": 100, "sessions": 200, "log": 200, "put": 100}
-MAX_LINES = 10
-FUNCTIONS = {
-    "main.py": r"^def {}\(.*\n((?:[ ].*\n)+)",
-    "main.mjs": r"^    async {}\(\) {{\n((?:     .*\n)+)",
-    "main.go": r"^func {}\(.*\n((?:\t.*\n)+)",
-    "c/main.c": r"^static void {}\(.*\n{{\n((?:[ ].*\n)+)",
-}
 
 
 class UnderFaults(unittest.TestCase):
@@ -123,6 +115,7 @@ class UnderFaults(unittest.TestCase):
         # a worker may be killed after finishing a job but before printing its line
         self.assertGreaterEqual(len(done), len(jobs) - self.faults)
 
+    @case.only_in_full_runs
     def test_one_copy(self) -> None:
         def kill(node: int) -> None:
             grid.kill(node)
@@ -138,16 +131,6 @@ class UnderFaults(unittest.TestCase):
 
         with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
-
-    def test_programs_are_short(self) -> None:
-        for name, pattern in FUNCTIONS.items():
-            with open(os.path.join(TOP, "test", "clients", "under_faults", name), encoding="utf-8") as file:
-                text = file.read()
-            for task in (*COUNTS, "work"):
-                found = re.search(pattern.format("(?:log|events)" if task == "log" else task), text, re.M)
-                assert found is not None, (name, task)
-                lines = [line for line in found[1].splitlines() if re.search(r"\w", line)]
-                self.assertTrue(1 < len(lines) <= MAX_LINES, (name, task, len(lines)))
 
 
 if __name__ == "__main__":

@@ -104,7 +104,7 @@ mcomp_integration_test(rights 1800 address)
 mcomp_integration_test(names_recovery 1800)
 mcomp_integration_test(names_regions 1800)
 mcomp_integration_test(names_directory 1800 address)
-mcomp_integration_test(fairness 1800)
+mcomp_integration_test(fairness 1800 address thread)
 mcomp_integration_test(snapd 3600)
 mcomp_integration_test(copies 1800 address)
 mcomp_integration_test(second 1800)
@@ -222,10 +222,6 @@ if(NOT MCOMP_SANITIZE) # it builds the previous release
   set_property(TEST integration-grpc_rights_previous APPEND PROPERTY LABELS long)
 endif()
 
-if(MCOMP_SANITIZE)
-  mcomp_some_integration_tests(fairness fairness 0 Connections Watches Buffers Scheduling)
-endif()
-
 # Tests that fill buffers and sockets also run over TLS. MCOMP_TEST_TLS=1 works with any file, except for tests that impersonate a node.
 mcomp_some_integration_tests(basics_tls basics 1 in_flight largest_message very_long end_of_sending)
 if(MCOMP_SANITIZE STREQUAL thread)
@@ -280,7 +276,7 @@ foreach(name snapd restart transactions_hostile split split_large migration migr
 endforeach()
 set(costs snapd:200 past_incidents:180 past:160 durable_grid:160 restore_running:140 dict_library:130 split:120 journal:100 fairness:100 restart:80 lost:80
   transactions:70 stopped:70 power_cut:60 hostile:60 basics:60 restore_part:60 switching:60 local:60 copies:55 tls:50 jobs_library:50 migration_load:50
-  metrics:45 startup:40 join:40 migration:40 web:40 rights:35 regions:35 partition:30 disk:30)
+  metrics:45 startup:40 join:40 migration:40 web:40 rights:35 regions:35 partition:30 disk:30 failing_disks:120 names_markers:100 one_instant:80 second:80)
 list(TRANSFORM costs PREPEND integration-)
 mcomp_test_costs(${costs})
 mcomp_expect_all_tests(integration)

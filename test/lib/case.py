@@ -18,6 +18,9 @@ def is_short_run():
     return scale(100) < 100
 
 
+only_in_full_runs = unittest.skipIf(is_short_run(), "runs in scripts/test long")
+
+
 def _time_is_up(*_):
     raise TimeoutError("the time for this test file is up ($MCOMP_TEST_TIMEOUT)")
 

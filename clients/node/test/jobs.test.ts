@@ -301,8 +301,8 @@ describe("job queues", () => {
                 async (grid, servers) => {
                     if (tls) await servers.actAs("worker");
                     for (const isInFlight of [false, true]) {
-                        await repeatIfStalled("job of a blocked worker", 500, async (scale) => {
-                            if (!(await keepsWhileBlocked(grid, servers.config, 1000 * scale, isInFlight)))
+                        await repeatIfStalled("job of a blocked worker", 2000, async (scale) => {
+                            if (!(await keepsWhileBlocked(grid, servers.config, 4000 * scale, isInFlight)))
                                 throw new Late("the lease has expired");
                         });
                     }

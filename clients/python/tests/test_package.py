@@ -190,6 +190,8 @@ class Package(PackageCase):
         (self.folder / "typed.py").write_text(TYPED)
         self.assertIn("Success", run("mypy", "--cache-dir", os.devnull, "mcomp", self.folder / "typed.py", cwd=PACKAGE))
 
+
+class Sources(PackageCase):
     def test_messages_are_those_of_the_protocol(self):
         if not shutil.which("protoc"):
             self.skipTest("needs protoc")

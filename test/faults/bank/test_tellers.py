@@ -32,6 +32,7 @@ class Tellers(unittest.TestCase):
         self.assertGreater(campaign.client_kills, 0)
         self.assertGreater(campaign.server_kills, 0)
 
+    @case.only_in_full_runs
     def test_sum_is_exact_whichever_machine_fails(self):
         """With copies = 2."""
         why_not = network.enter()

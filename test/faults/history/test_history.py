@@ -49,6 +49,7 @@ class History(unittest.TestCase):
     def test_one_memory_whoever_is_killed(self):
         history.run(rounds=case.scale(history.ROUNDS, 6), seed=SEED, after=self.one_wrong_value)
 
+    @case.only_in_full_runs
     def test_one_memory_whichever_machine_loses_power(self):
         """With journals."""
         history.run(rounds=case.scale(history.ROUNDS, 6), seed=SEED, journal=True)

@@ -235,6 +235,7 @@ class Starvation(unittest.TestCase):
                 )
         return benchmarks
 
+    @case.only_in_full_runs
     def test_others_are_served(self) -> None:
         with UserGrid("greedy", "poor", nodes=2, segment_size="16MiB", server="max_connections = 1000") as users:
             poor = users.connect("poor")

@@ -105,6 +105,7 @@ class SplitTestCase(unittest.TestCase):
 
 @unittest.skipIf(LARGE, "MCOMP_TEST_LARGE is set")
 class Splitting(SplitTestCase):
+    @case.only_in_full_runs
     def test_one_dictionary_fills_the_grid_and_then_a_new_node(self):
         grid = self.open(64 * MIB)
         result = grow(grid, "all")

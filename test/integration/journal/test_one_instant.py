@@ -135,7 +135,7 @@ class OneInstant(unittest.TestCase):
 
     def test_power_cuts_of_all_machines(self) -> None:
         with PowerCutGrid() as grid:
-            for number in range(ROUNDS or 3):
+            for number in range(ROUNDS or case.scale(3, 2)):
                 load = Load(grid)
                 grid.wait_for_mark()
                 idle(self.rng.random() * 2)

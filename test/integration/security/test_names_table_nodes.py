@@ -6,7 +6,6 @@ import math
 import signal
 import socket
 import threading
-import unittest
 
 from lib import case, releases
 from lib.journaled import Journaled
@@ -200,7 +199,7 @@ class DirectoryNode(Case):
 
 
 class PreviousRelease(Case):
-    @unittest.skipIf(case.is_short_run(), "builds the previous release: scripts/test long full-grid")
+    @case.only_in_full_runs  # it builds that release
     def test_an_older_server_there_grants_nothing(self):
         older_server = releases.server("5ace7b0")
         self.start()
