@@ -5,8 +5,10 @@ import {grid, regionAt} from "./grid.js";
 import {isByteKnown, memory} from "./memory.js";
 import {PAGE, el, fillTable, heading, hex, setText, table, escapeText} from "./text.js";
 
-/** Decodes the bytes at offset `at` as numbers of various types. @param {Uint8Array} page @param {number} at @param
- *  {number} remaining known bytes */
+/** Decodes the bytes at offset `at` as numbers of various types.
+ *  @param {Uint8Array} page
+ *  @param {number} at
+ *  @param {number} remaining known bytes */
 function decodeNumbers(page, at, remaining) {
     const view = new DataView(page.buffer, page.byteOffset, page.byteLength);
     const rows = [["unsigned, 1 byte", view.getUint8(at)]];

@@ -11,8 +11,9 @@ const UNUSUAL_SHARE = 0.2,
 /** Cache of the last response. Past data never changes, so it does not expire. */
 const cached = {key: "", response: /** @type {any} */ (null)};
 
-/** Fetches a JSON document, or returns it from the cache. @param {string} path @param {Record<string, string>}
- *  values */
+/** Fetches a JSON document, or returns it from the cache.
+ *  @param {string} path
+ *  @param {Record<string, string>} values */
 async function fetchCached(path, values) {
     const key = JSON.stringify([path, values]);
     if (cached.key !== key) Object.assign(cached, {response: (await fetchJson(path, values, true)).items, key});
@@ -25,16 +26,17 @@ function percent(part, all) {
     return `${share > 0 && share < 0.1 ? "under 0.1" : share.toFixed(share > 0 && share < 10 ? 1 : 0)} %`;
 }
 
-/** Returns true if the region changed much more than in the baseline interval, or was created or dropped. @param {any}
- *  region */
+/** Returns true if the region changed much more than in the baseline interval, or was created or dropped.
+ *  @param {any} region */
 const isUnusual = ({state, pages, all_pages, usual_pages}) =>
     state !== "there" ||
     (usual_pages >= 0 &&
         ((pages - usual_pages) / all_pages > UNUSUAL_SHARE ||
             (pages >= UNUSUAL_PAGES && pages > UNUSUAL_TIMES * usual_pages)));
 
-/** Lists the changed regions, unusual ones first. @param {any} parts elements of the panel @param {(region: any) =>
- *  void} open */
+/** Lists the changed regions, unusual ones first.
+ *  @param {any} parts elements of the panel
+ *  @param {(region: any) => void} open */
 export async function fillChanges(parts, open) {
     const {base, moment, usual} = grid;
     if (!base || !moment) return;
@@ -79,7 +81,8 @@ export async function fillChanges(parts, open) {
 }
 
 /** Formats bytes as a quoted string if they are printable, else in hexadecimal.
- *  @param {string} digits the first bytes, in hexadecimal @param {number} length total number of bytes */
+ *  @param {string} digits the first bytes, in hexadecimal
+ *  @param {number} length total number of bytes */
 function bytesText(digits, length) {
     const values = digits.match(/../g)?.map((two) => parseInt(two, 16)) ?? [],
         end = values.findLastIndex((value) => value !== 0) + 1;
@@ -91,8 +94,10 @@ function bytesText(digits, length) {
         : `${digits.replace(/..(?=.)/g, "$& ")}${more}`;
 }
 
-/** Lists the changed byte ranges of a region. @param {any} parts @param {any} region @param {(address: number) => void}
- *  show */
+/** Lists the changed byte ranges of a region.
+ *  @param {any} parts
+ *  @param {any} region
+ *  @param {(address: number) => void} show */
 async function fillRanges(parts, region, show) {
     const {places, is_cut} = await fetchCached("places", {
         ...comparisonParams(),
@@ -151,8 +156,10 @@ async function fillKeys(parts, name) {
 }
 
 /** Shows the differences in one region: by key if it is a dictionary at both moments, else by byte range.
- *  @param {any} parts @param {any} region @param {string | null} dictionary its name @param {(address: number) => void}
- *  show */
+ *  @param {any} parts
+ *  @param {any} region
+ *  @param {string | null} dictionary its name
+ *  @param {(address: number) => void} show */
 export async function fillRegion(parts, region, dictionary, show) {
     if (!parts.entries.tHead) setText(parts.found, "comparing …");
     if (dictionary === null) {
@@ -170,7 +177,8 @@ export async function fillRegion(parts, region, dictionary, show) {
 
 /** Returns the buffers to show for the 16-byte row at `at`: the earlier and the later one if the row differs, else only
  *  the later.
- *  @param {{bytes: Uint8Array, other?: Uint8Array}} page @param {number} at */
+ *  @param {{bytes: Uint8Array, other?: Uint8Array}} page
+ *  @param {number} at */
 export function rowVersions(page, at) {
     const {bytes: now, other} = page;
     return other?.subarray(at, at + 16).some((value, i) => value !== now[at + i]) ? [other, now] : [now];

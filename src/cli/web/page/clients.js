@@ -12,7 +12,9 @@ const processOf = ({address, process_id}) =>
     `${address?.replace(/:\d+$/, "") ?? "unknown"}${process_id ? `, pid ${process_id}` : ""}`;
 
 /** Groups connections by name, sums their traffic, and sorts the groups.
- *  @param {any[]} connections @param {(connection: any) => string} nameOf @param {"read" | "written"} order */
+ *  @param {any[]} connections
+ *  @param {(connection: any) => string} nameOf
+ *  @param {"read" | "written"} order */
 export function sumTraffic(connections, nameOf, order) {
     /** @type {Map<string, {name: string, connections: any[], read: number, written: number}>} */
     const sums = new Map();

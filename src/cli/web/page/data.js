@@ -28,8 +28,8 @@ const ROWS = 200;
  *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}}
  *  Navigation */
 
-/** Returns the kind of structure that the region's name implies, or null. The contents are not checked. @param {Region}
- *  region */
+/** Returns the kind of structure that the region's name implies, or null. The contents are not checked.
+ *  @param {Region} region */
 const structureOf = ({name, type}) =>
     /** @type {"dict" | "jobs" | "log" | null} */ (
         type ? null : (/^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null)
@@ -291,8 +291,10 @@ function createRegionView(region, navigation) {
 
 /* ---- comparison ---- */
 
-/** Creates the view of the differences between two points in time. @param {Region | null} region @param {Navigation}
- *  navigation @returns {View} */
+/** Creates the view of the differences between two points in time.
+ *  @param {Region | null} region
+ *  @param {Navigation} navigation
+ *  @returns {View} */
 function createComparison(region, navigation) {
     const parts = {
         found: el("span"),
@@ -332,8 +334,10 @@ function createComparison(region, navigation) {
     };
 }
 
-/** Creates the Data tab. @param {Region | null} region the selected region @param {Navigation} navigation @returns
- *  {View} */
+/** Creates the Data tab.
+ *  @param {Region | null} region the selected region
+ *  @param {Navigation} navigation
+ *  @returns {View} */
 export function createDataTab(region, navigation) {
     if (grid.base) return createComparison(region, navigation);
     return region ? createRegionView(region, navigation) : createRegionList(navigation);

@@ -30,8 +30,10 @@ export function initToken() {
     });
 }
 
-/** Sends a request to `mcomp web`. The path is relative, for proxies. @param {string} path @param {Record<string,
- *  string>} [values] @param {string} [method] */
+/** Sends a request to `mcomp web`. The path is relative, for proxies.
+ *  @param {string} path
+ *  @param {Record<string, string>} [values]
+ *  @param {string} [method] */
 async function request(path, values = {}, method = "GET") {
     const query = new URLSearchParams(values).toString();
     const headers = {"X-Mcomp-Token": sessionStorage.getItem(tokenKey()) ?? "", "X-Mcomp-Host": location.host};
@@ -50,15 +52,18 @@ async function request(path, values = {}, method = "GET") {
 
 /** Fetches a JSON document for the shown moment, or for the live grid if `always_now` is set. `warning` is nonempty if
  *  it is incomplete.
- *  @param {string} path @param {Record<string, string>} [values] @param {boolean} [always_now] @returns
- *  {Promise<{items: any, warning: string}>} */
+ *  @param {string} path
+ *  @param {Record<string, string>} [values]
+ *  @param {boolean} [always_now]
+ *  @returns {Promise<{items: any, warning: string}>} */
 export async function fetchJson(path, values = {}, always_now = false) {
     const response = await request(path, always_now ? values : {...values, ...momentParams()});
     return {items: await response.json(), warning: JSON.parse(response.headers.get("X-Mcomp-Warning") ?? '""')};
 }
 
-/** Sends a POST request that modifies the grid, and returns the response. @param {string} path @param {Record<string,
- *  string>} [values] */
+/** Sends a POST request that modifies the grid, and returns the response.
+ *  @param {string} path
+ *  @param {Record<string, string>} [values] */
 export const post = (path, values) => request(path, values, "POST");
 
 /** Fetches a binary response. @param {string} path @param {Record<string, string>} values */
@@ -141,7 +146,9 @@ const notify = (what) => {
 export const comparisonParams = () => (grid.base && grid.moment ? {from: grid.base.file, to: grid.moment.file} : {});
 
 /** Selects the moment to show and, optionally, the one to compare it with.
- *  @param {Moment | null} moment @param {Moment | null} base @param {Moment | null} usual */
+ *  @param {Moment | null} moment
+ *  @param {Moment | null} base
+ *  @param {Moment | null} usual */
 export function setMoments(moment, base, usual) {
     if (moment !== grid.moment) {
         Object.assign(grid, {regions: [], regions_ms: 0, regions_problem: "", is_moment_missing: false});
@@ -154,8 +161,8 @@ export function setMoments(moment, base, usual) {
     void loadRegions();
 }
 
-/** Returns a warning if a moment's data is much older than its time. Throws if the moment cannot be read. @param
- *  {Moment} moment */
+/** Returns a warning if a moment's data is much older than its time. Throws if the moment cannot be read.
+ *  @param {Moment} moment */
 async function checkMoment(moment) {
     const {time_ms} = (await fetchJson("moment", {at: moment.file}, true)).items;
     return moment.ms - time_ms > STALE_MOMENT_MS
@@ -231,7 +238,8 @@ export const whenVisible = () =>
 
 /** Calls work() repeatedly while the page is visible. An error stays in the banner until work() succeeds. Returns a
  *  function that cuts the current pause short.
- *  @param {string} source for setProblem() @param {() => Promise<number>} work returns the next pause in ms */
+ *  @param {string} source for setProblem()
+ *  @param {() => Promise<number>} work returns the next pause in ms */
 export function repeat(source, work) {
     let wake = () => {};
     void (async () => {
@@ -304,8 +312,8 @@ export function pollGrid() {
  *  end: number, index: number}} */
 const last_lookup = {of: null, at: 0, end: 0, index: -1};
 
-/** Returns the index of the region that contains the address, or -1. Fast for ascending addresses. @param {number}
- *  address */
+/** Returns the index of the region that contains the address, or -1. Fast for ascending addresses.
+ *  @param {number} address */
 export function regionAt(address) {
     const {regions} = grid;
     if (last_lookup.of === regions && address >= last_lookup.at && address < last_lookup.end) return last_lookup.index;

@@ -34,8 +34,9 @@ function drawIndicator() {
     setText($("health"), text);
 }
 
-/** Shows the findings that need attention, problems first. @param {any} box @param {any} caption receives the time of
- *  the run */
+/** Shows the findings that need attention, problems first.
+ *  @param {any} box
+ *  @param {any} caption receives the time of the run */
 export function drawFindings(box, caption) {
     const {findings, error} = doctor,
         open = openFindings().toSorted((a, b) => Number(a.state === "hint") - Number(b.state === "hint"));

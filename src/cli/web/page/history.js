@@ -43,7 +43,8 @@ function findStarts(statuses) {
 }
 
 /** Keeps the history current. Returns a function that refreshes the activity at once.
- *  @param {() => number} oldest returns the time at the left end of the timeline @param {() => void} changed */
+ *  @param {() => number} oldest returns the time at the left end of the timeline
+ *  @param {() => void} changed */
 export function pollHistory(oldest, changed) {
     repeat("journal", async () => {
         try {

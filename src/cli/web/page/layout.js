@@ -11,7 +11,11 @@
  *             number}} Layout */
 
 /** Arranges the nodes and their squares to fill a viewport of `width` × `height` pixels at the largest scale.
- *  @param {number} nodes @param {number} node_bytes @param {number} width @param {number} height @returns {Layout} */
+ *  @param {number} nodes
+ *  @param {number} node_bytes
+ *  @param {number} width
+ *  @param {number} height
+ *  @returns {Layout} */
 export function arrange(nodes, node_bytes, width, height) {
     let square = 256;
     while (square * 256 <= node_bytes) square *= 16;
@@ -56,15 +60,19 @@ export function arrange(nodes, node_bytes, width, height) {
     };
 }
 
-/** Returns the map coordinates of a node's top left corner. @param {Layout} layout @param {number} node @returns
- *  {[number, number]} */
+/** Returns the map coordinates of a node's top left corner.
+ *  @param {Layout} layout
+ *  @param {number} node
+ *  @returns {[number, number]} */
 export const nodeAt = (layout, node) => [
     (node % layout.node_columns) * (layout.node_width + layout.gap),
     Math.floor(node / layout.node_columns) * (layout.node_height + layout.head) + layout.head,
 ];
 
-/** Returns the map coordinates of the byte at `address`. @param {Layout} layout @param {number} address @returns
- *  {[number, number]} */
+/** Returns the map coordinates of the byte at `address`.
+ *  @param {Layout} layout
+ *  @param {number} address
+ *  @returns {[number, number]} */
 export function positionOf(layout, address) {
     const node = Math.min(layout.nodes - 1, Math.floor(address / layout.node_bytes)),
         offset = address - node * layout.node_bytes;
@@ -84,8 +92,10 @@ export function positionOf(layout, address) {
     ];
 }
 
-/** Returns the address at the given map coordinates, or -1 if there is no memory there. @param {Layout} layout @param
- *  {number} x @param {number} y */
+/** Returns the address at the given map coordinates, or -1 if there is no memory there.
+ *  @param {Layout} layout
+ *  @param {number} x
+ *  @param {number} y */
 export function addressAt(layout, x, y) {
     const column = Math.floor(x / (layout.node_width + layout.gap)),
         row = Math.floor(y / (layout.node_height + layout.head));
@@ -108,7 +118,9 @@ export function addressAt(layout, x, y) {
 }
 
 /** Returns [x, y, width, height] of the smallest square, or block of squares, that encloses an address range.
- *  @param {Layout} layout @param {number} from @param {number} end */
+ *  @param {Layout} layout
+ *  @param {number} from
+ *  @param {number} end */
 export function boundingBox(layout, from, end) {
     const last = end - 1,
         first_node = Math.floor(from / layout.node_bytes),
@@ -137,11 +149,17 @@ export function boundingBox(layout, from, end) {
 }
 
 /** Calls visit() for each square of `size` bytes that intersects the view, in address order.
- *  @param {Layout} layout @param {number[]} view left, top, right, bottom @param {number} size @param {(address:
- *  number, x: number, y: number, side: number) => void} visit */
+ *  @param {Layout} layout
+ *  @param {number[]} view left, top, right, bottom
+ *  @param {number} size
+ *  @param {(address: number, x: number, y: number, side: number) => void} visit */
 export function eachSquare(layout, [left, top, right, bottom], size, visit) {
-    /** @param {number} address @param {number} bytes @param {number} side @param {number} x @param {number} y @param
-     *  {number} end */
+    /** @param {number} address
+     *  @param {number} bytes
+     *  @param {number} side
+     *  @param {number} x
+     *  @param {number} y
+     *  @param {number} end */
     const descend = (address, bytes, side, x, y, end) => {
         if (address >= end || x >= right || y >= bottom || x + side <= left || y + side <= top) return;
         if (bytes <= size) {

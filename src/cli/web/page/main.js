@@ -172,8 +172,8 @@ function selectByte(address) {
     $("say").textContent = describeAddress(address);
 }
 
-/** Shows why a search failed. On narrow screens, the line is visible only then. @param {string} reason empty to clear
- *  the message */
+/** Shows why a search failed. On narrow screens, the line is visible only then.
+ *  @param {string} reason empty to clear the message */
 function showSearchError(reason) {
     $("hover").classList.toggle("miss", Boolean(reason));
     $("hover").textContent = reason || ADVICE;

@@ -58,8 +58,8 @@ export const centreAddress = () => addressAtScreen(width / 2, height / 2);
  *  centre. */
 export const focusedRange = () => fitted ?? [centreAddress(), centreAddress() + 1];
 
-/** Limits a viewport's zoom and position, so that memory stays in view. @param {{x: number, y: number, side: number}}
- *  to */
+/** Limits a viewport's zoom and position, so that memory stays in view.
+ *  @param {{x: number, y: number, side: number}} to */
 function clampView(to) {
     // leaves space for the rulers
     const side = Math.max(layout.scale, Math.min(MAX_SIDE, to.side)),
@@ -79,8 +79,10 @@ function clampView(to) {
     };
 }
 
-/** Moves the viewport. @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] @param {number[] |
- *  null} [range] the addresses that `to` is meant to show */
+/** Moves the viewport.
+ *  @param {{x: number, y: number, side: number}} to
+ *  @param {boolean} [at_once]
+ *  @param {number[] | null} [range] the addresses that `to` is meant to show */
 export function animateTo(to, at_once = false, range = null) {
     fitted = range;
     const end = clampView(to);
@@ -104,8 +106,10 @@ export const showAll = () => {
     animateTo(allView());
 };
 
-/** Zooms around a screen position, by default the centre. @param {number} factor @param {number} [x] @param {number}
- *  [y] */
+/** Zooms around a screen position, by default the centre.
+ *  @param {number} factor
+ *  @param {number} [x]
+ *  @param {number} [y] */
 export function zoom(factor, x = width / 2, y = height / 2) {
     const side = Math.max(layout.scale, Math.min(MAX_SIDE, view.side * factor)),
         shift = 1 / view.side - 1 / side;
@@ -184,7 +188,11 @@ function onViewChange() {
 /* ---- drawing ---- */
 
 /** Fills one square of the pixel buffer. Hot path: it runs over 100,000 times per frame.
- *  @param {number} x @param {number} y @param {number} side in map units @param {number} colour @param {number} owner
+ *  @param {number} x
+ *  @param {number} y
+ *  @param {number} side in map units
+ *  @param {number} colour
+ *  @param {number} owner
  *  @param {boolean} [hatched] */
 function fillSquare(x, y, side, colour, owner, hatched = false) {
     const scale = view.side * dpr,
@@ -346,8 +354,8 @@ function drawRulers() {
 }
 
 /** Finds a label position for each visible region: the topmost pixel run that fits the name, or else the widest run.
- *  @param {(owner: number) => number} widthOf returns a name's width @returns {Map<number, {x: number, y: number, wide:
- *  number}>} by owner, in CSS pixels */
+ *  @param {(owner: number) => number} widthOf returns a name's width
+ *  @returns {Map<number, {x: number, y: number, wide: number}>} by owner, in CSS pixels */
 function findLabelPositions(widthOf) {
     const positions = new Map(),
         {width: wide, height: high} = image,

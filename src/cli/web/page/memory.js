@@ -98,12 +98,14 @@ function storePage(number, bytes, status) {
     memory.pages.set(number, {bytes, lit, known, is_partial: status !== PAGE_READ});
 }
 
-/** Returns true if a byte of a cached page could be read. @param {{known: boolean, is_partial: boolean}} page @param
- *  {number} address */
+/** Returns true if a byte of a cached page could be read.
+ *  @param {{known: boolean, is_partial: boolean}} page
+ *  @param {number} address */
 export const isByteKnown = (page, address) => page.known && (!page.is_partial || regionAt(address) >= 0);
 
 /** Highlights the bytes of a past page that differ from `other`, which is the live page or that of the earlier moment.
- *  @param {number} number @param {Uint8Array} other */
+ *  @param {number} number
+ *  @param {Uint8Array} other */
 function highlightDifferences(number, other) {
     const page = memory.pages.get(number);
     if (!page) return;

@@ -88,8 +88,10 @@ function createChart({name, of, text}) {
     };
 }
 
-/** Draws the table of nodes. @param {any} nodes_table @param {any} caption @param {any[]} statuses what `mcomp status`
- *  reports for each node */
+/** Draws the table of nodes.
+ *  @param {any} nodes_table
+ *  @param {any} caption
+ *  @param {any[]} statuses what `mcomp status` reports for each node */
 function drawNodes(nodes_table, caption, statuses) {
     const optional = OPTIONAL.filter(({field}) => statuses.some((status) => field in status)),
         all = grid.seconds.at(-1)?.nodes ?? [];

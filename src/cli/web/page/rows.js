@@ -29,8 +29,9 @@ const escapeLines = (text) =>
 const failureText = (job) =>
     `${job.failed_at_ms ? dateTime(job.failed_at_ms) : "time unknown"}: ${job.error || "no error was recorded"}`;
 
-/** Fetches a complete value, and shows it in a dialog. @param {string} title @param {Record<string, string>} query
- *  selects one row */
+/** Fetches a complete value, and shows it in a dialog.
+ *  @param {string} title
+ *  @param {Record<string, string>} query selects one row */
 async function showValue(title, query) {
     const text = el("pre", {tabIndex: 0}, "…");
     const dialog = el(
@@ -77,7 +78,9 @@ async function showValue(title, query) {
 }
 
 /** Returns a table cell that previews a value, and opens the complete value when clicked.
- *  @param {string} preview @param {string} title @param {Record<string, string>} query */
+ *  @param {string} preview
+ *  @param {string} title
+ *  @param {Record<string, string>} query */
 export const valueCell = (preview, title, query) => ({
     text: escapeText(preview, 310),
     expand: () => {
@@ -85,8 +88,11 @@ export const valueCell = (preview, title, query) => ({
     },
 });
 
-/** Asks for confirmation, then calls `act`. @param {string} question @param {string} effect @param {string} label of
- *  the button @param {() => void} act */
+/** Asks for confirmation, then calls `act`.
+ *  @param {string} question
+ *  @param {string} effect
+ *  @param {string} label of the button
+ *  @param {() => void} act */
 function confirmChange(question, effect, label, act) {
     const dialog = el(
         "dialog",
@@ -237,8 +243,9 @@ function createDictListing(query, restart) {
     };
 }
 
-/** Creates the controls that retry and remove failed jobs. @param {string} name of the queue @param {() => void}
- *  reload */
+/** Creates the controls that retry and remove failed jobs.
+ *  @param {string} name of the queue
+ *  @param {() => void} reload */
 function createJobActions(name, reload) {
     let is_busy = false,
         failed = 0;
@@ -412,8 +419,12 @@ const createLogListing = (query) => ({
     },
 });
 
-/** Creates the paginated view of a dictionary, job queue or event log. @param {"dict" | "jobs" | "log"} kind @param
- *  {string} name @param {any} caption @param {() => void} reload @returns {import("./text.js").View} */
+/** Creates the paginated view of a dictionary, job queue or event log.
+ *  @param {"dict" | "jobs" | "log"} kind
+ *  @param {string} name
+ *  @param {any} caption
+ *  @param {() => void} reload
+ *  @returns {import("./text.js").View} */
 export function createRowsView(kind, name, caption, reload) {
     const query = {kind, name, ...momentParams()},
         entries = table("Entries"),

@@ -24,7 +24,9 @@ const KEEP_ALIVE_MS = 60000,
 /* ---- taking and downloading ---- */
 
 /** Runs a slow action, disabling the button and showing `busy_label` on it meanwhile.
- *  @param {any} button @param {string} busy_label @param {() => Promise<void>} work */
+ *  @param {any} button
+ *  @param {string} busy_label
+ *  @param {() => Promise<void>} work */
 async function runWithButton(button, busy_label, work) {
     const {textContent} = button;
     button.disabled = true;
@@ -76,8 +78,9 @@ const download = (button, moment) =>
 
 /* ---- restoring ---- */
 
-/** Lists the writes that restoring `moment` would discard, by region. @param {Moment} moment @returns {Promise<{name:
- *  string, text: string}[]>} */
+/** Lists the writes that restoring `moment` would discard, by region.
+ *  @param {Moment} moment
+ *  @returns {Promise<{name: string, text: string}[]>} */
 async function findLosses(moment) {
     const losses = (/** @type {{name: string, pages: number}[]} */ regions, /** @type {number} */ outside_bytes) => [
         ...regions.toSorted((a, b) => b.pages - a.pages).map(({name, pages}) => ({name, text: bytes(pages * 4096)})),
@@ -92,8 +95,10 @@ async function findLosses(moment) {
     return losses(regions, unnamed_bytes);
 }
 
-/** Shows the writes that a restore would discard. @param {any} parts @param {Moment} moment @param {string | undefined}
- *  region */
+/** Shows the writes that a restore would discard.
+ *  @param {any} parts
+ *  @param {Moment} moment
+ *  @param {string | undefined} region */
 async function showLosses(parts, moment, region) {
     try {
         const all = await findLosses(moment),
@@ -115,8 +120,9 @@ async function showLosses(parts, moment, region) {
     }
 }
 
-/** Asks for confirmation, then restores `moment`. @param {Moment} moment @param {string} [region] restore only this
- *  region */
+/** Asks for confirmation, then restores `moment`.
+ *  @param {Moment} moment
+ *  @param {string} [region] restore only this region */
 export function confirmRestore(moment, region) {
     /** @type {any} */
     const parts = {},
@@ -233,8 +239,10 @@ export function initSnapshots() {
     drawActions();
 }
 
-/** Lists the snapshots. @param {any} table @param {any} caption @param {any} remark receives the reason if the list is
- *  unknown or incomplete */
+/** Lists the snapshots.
+ *  @param {any} table
+ *  @param {any} caption
+ *  @param {any} remark receives the reason if the list is unknown or incomplete */
 export function fillSnapshots(table, caption, remark) {
     const {newest_first: all, is_known, problem} = snapshots;
     setText(

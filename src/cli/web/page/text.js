@@ -63,8 +63,9 @@ export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
 /** Formats an address in hexadecimal. @param {number} address @param {number} [digits] */
 export const hex = (address, digits = 8) => `0x${address.toString(16).padStart(digits, "0")}`;
 
-/** Truncates untrusted text, and escapes invisible and bidirectional control characters. @param {string} text @param
- *  {number} [limit] in characters */
+/** Truncates untrusted text, and escapes invisible and bidirectional control characters.
+ *  @param {string} text
+ *  @param {number} [limit] in characters */
 export function escapeText(text, limit = 200) {
     const cut = text.length > limit ? `${text.slice(0, limit)}…` : text;
     return cut.replace(
@@ -77,7 +78,8 @@ export function escapeText(text, limit = 200) {
 export const errorText = (error) => escapeText(/** @type {Error} */ (error).message, 1000).replace(/(?<![.?…])$/, ".");
 
 /** Maps the parts of a multi-node dictionary (dict-1/NAME, dict-2/NAME, …) to dict/NAME. Other names are unchanged.
- *  @param {string} region @returns {string} */
+ *  @param {string} region
+ *  @returns {string} */
 export const baseName = (region) => region.replace(/^dict-\d+\//, "dict/");
 
 /** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a
@@ -90,8 +92,10 @@ export const baseName = (region) => region.replace(/^dict-\d+\//, "dict/");
 export const $ = (id) => document.getElementById(id);
 
 /** Creates an element. Strings become text nodes, so data from the grid is never parsed as markup.
- *  @param {string} tag @param {Record<string, any>} [props] set as attributes if the element has no such property
- *  @param {...any} children @returns {any} */
+ *  @param {string} tag
+ *  @param {Record<string, any>} [props] set as attributes if the element has no such property
+ *  @param {...any} children
+ *  @returns {any} */
 export function el(tag, props = {}, ...children) {
     const element = document.createElement(tag);
     for (const [name, value] of Object.entries(props)) {
@@ -107,8 +111,9 @@ export const heading = (title, caption) => el("h2", {}, title, caption);
 /** Creates an empty table with an accessible label. @param {string} label */
 export const table = (label) => el("table", {ariaLabel: label});
 
-/** Sets an element's text only if it differs, to avoid disturbing focus, selection and screen readers. @param {any}
- *  element @param {string} text */
+/** Sets an element's text only if it differs, to avoid disturbing focus, selection and screen readers.
+ *  @param {any} element
+ *  @param {string} text */
 export const setText = (element, text) => {
     if (element && element.textContent !== text) element.textContent = text;
 };
@@ -116,7 +121,9 @@ export const setText = (element, text) => {
 /** Updates a table in place, changing only the cells that differ. A header that starts with ">" is right-aligned. A
  *  cell is a string, {text, title}, {text, go} for a button, or {text, expand} for a value that can be opened. A cell
  *  with `span` covers that many columns, and continues the row above.
- *  @param {any} table @param {string[]} headers @param {{key: string, cells: any[]}[]} rows */
+ *  @param {any} table
+ *  @param {string[]} headers
+ *  @param {{key: string, cells: any[]}[]} rows */
 export function fillTable(table, headers, rows) {
     if (table.heads !== headers.join("|")) {
         table.heads = headers.join("|");

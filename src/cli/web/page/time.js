@@ -41,8 +41,11 @@ const timeToX = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (lineCan
 
 /* ---- drawing ---- */
 
-/** Draws the time axis. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number}
- *  wide @param {number} bottom */
+/** Draws the time axis.
+ *  @param {CanvasRenderingContext2D} context
+ *  @param {(name: string) => string} css
+ *  @param {number} wide
+ *  @param {number} bottom */
 function drawScale(context, css, wide, bottom) {
     const length = hours * 3600000,
         gap = NICE_MS.find((ms) => (ms / length) * wide > 70) ?? DAY_MS,
@@ -63,8 +66,12 @@ function drawScale(context, css, wide, bottom) {
     }
 }
 
-/** Draws one of the timeline's handles. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css
- *  @param {number} bottom @param {Moment | null} moment @param {string} letter */
+/** Draws one of the timeline's handles.
+ *  @param {CanvasRenderingContext2D} context
+ *  @param {(name: string) => string} css
+ *  @param {number} bottom
+ *  @param {Moment | null} moment
+ *  @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
     const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
     context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
@@ -117,7 +124,9 @@ function drawLine() {
     if (handles.from || !handles.to?.round) drawHandle(context, css, bottom, handles.to, handles.from ? "B" : "");
 }
 
-/** Updates a handle's ARIA slider attributes for screen readers. @param {any} handle @param {Moment | null} moment
+/** Updates a handle's ARIA slider attributes for screen readers.
+ *  @param {any} handle
+ *  @param {Moment | null} moment
  *  @param {string} text */
 function updateSlider(handle, moment, text) {
     const values = {
@@ -184,8 +193,9 @@ export const drawTime = () => {
 
 /* ---- navigation ---- */
 
-/** Returns the start of the baseline for a comparison: an interval of about the same length that ends at `from`. @param
- *  {Moment} from @param {Moment} to */
+/** Returns the start of the baseline for a comparison: an interval of about the same length that ends at `from`.
+ *  @param {Moment} from
+ *  @param {Moment} to */
 function baselineOf(from, to) {
     const ms = from.ms - (to.ms - from.ms),
         earlier = moments.filter((one) => one.ms < from.ms);
@@ -209,8 +219,9 @@ function applyHandles() {
 }
 
 /** Moves a handle, and updates the page at once or after the debounce delay.
- *  @param {Moment | null | undefined} moment @param {boolean} [at_once] @param {boolean} [before] move the comparison
- *  handle */
+ *  @param {Moment | null | undefined} moment
+ *  @param {boolean} [at_once]
+ *  @param {boolean} [before] move the comparison handle */
 function moveHandle(moment, at_once = true, before = false) {
     if (before) handles.from = moment ?? handles.from;
     else if (moment || !handles.from) handles.to = moment ?? null;
@@ -240,7 +251,8 @@ const journalMoment = (ms) => momentAt(Math.max(journal.start_ms + 100, Math.min
 
 /** Returns the moment at position `x` of the timeline: a nearby snapshot, null (now) near the right end, the exact time
  *  if there are journals, or else `otherwise`.
- *  @param {number} x @param {Moment | null} otherwise */
+ *  @param {number} x
+ *  @param {Moment | null} otherwise */
 function momentAtX(x, otherwise) {
     const by = moments.toSorted((a, b) => Math.abs(timeToX(a.ms) - x) - Math.abs(timeToX(b.ms) - x))[0],
         reach = hasJournal() ? NEAR : REACH;
@@ -272,8 +284,9 @@ export function goTo(text) {
     return text === "now" || is_past;
 }
 
-/** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots. @param {KeyboardEvent}
- *  event @param {boolean} before */
+/** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots.
+ *  @param {KeyboardEvent} event
+ *  @param {boolean} before */
 function onKey(event, before) {
     const direction = {ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10}[event.key],
         at = before ? handles.from : handles.to;
