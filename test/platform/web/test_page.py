@@ -365,6 +365,7 @@ class Page(unittest.TestCase):
         self.wait_for_snapshots(page, 1)
         page.run("document.getElementById('line').focus()")
         page.press("ArrowLeft")
+        page.wait("document.documentElement.hasAttribute('data-past')", "the switch, which clears the list of regions")
         page.wait(
             "[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')",
             "the region",
