@@ -7,6 +7,7 @@ import {pipeline} from "node:stream/promises";
 import {describe, test} from "node:test";
 import type {CommitOptions, Grid, McompError} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20;
 
@@ -177,10 +178,13 @@ describe("a node that dies", () => {
 
     test("calls to it fail in time, and those to others do not", () => TestGrid.withClient({nodes: 2}, async (grid, servers) => {
         await servers.do("kill", 1);
-        let timeoutMs = 100, error: McompError;
-        do // on a slow machine, the time may be over before node 0 has answered, or node 1 has refused
-            error = await failure(grid.write(MIB - 1, Buffer.from("ab"), {timeoutMs: timeoutMs *= 2}));
-        while (timeoutMs < 30000 && (error.ranges[0]!.outcome !== "done" || !error.message.includes("ECONNREFUSED")));
+        const {timeoutMs, error} = await repeatIfStalled("write across a node that is down", 200, async (scale) => {
+            const timeoutMs = 400 * scale, error = await failure(grid.write(MIB - 1, Buffer.from("ab"), {timeoutMs}));
+            assert.equal(error.ranges.at(-1)!.outcome, "notDone");
+            if (error.ranges[0]!.outcome !== "done" || !error.message.includes("ECONNREFUSED"))
+                throw new Late(error.message);
+            return {timeoutMs, error};
+        });
         assert.equal(error.status, "UNAVAILABLE");
         assert.match(error.message, /node 1 \(127\.0\.0\.1:[0-9]+\): cannot be reached within [0-9]+ ms; attempts: [0-9]+, last error: connect: ECONNREFUSED/);
         assert.match(error.message, new RegExp(`within ${timeoutMs} ms`));

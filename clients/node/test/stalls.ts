@@ -6,10 +6,10 @@ import {Program} from "./lib.js";
 /** A failure that a delay alone can cause, such as an unexpected timeout or an expired lease. */
 export class Late extends Error {}
 
-type Attempt = (scale: number) => Promise<void>;
+type Attempt<T> = (scale: number) => Promise<T>;
 
 /** Runs the attempt, and repeats it if it throws Late during a stall. A margin of 0 allows no repeat. */
-export async function repeatIfStalled(name: string, marginMs: number, attempt: Attempt): Promise<void> {
+export async function repeatIfStalled<T>(name: string, marginMs: number, attempt: Attempt<T>): Promise<T> {
     if (marginMs === 0) return attempt(1);
     const host = new Program("test/clients/stall_host.py", `node ${name}`, String(marginMs));
     try {
