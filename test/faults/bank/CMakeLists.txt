@@ -25,5 +25,6 @@ endif()
 # With only a fraction of a core, TLS handshakes between its servers time out faster than they complete.
 mcomp_some_integration_tests(production_bank growing_bank 0 production)
 set_tests_properties(integration-production_bank PROPERTIES RUN_SERIAL ON)
+set_property(TEST integration-production_bank APPEND PROPERTY LABELS in-asan)
 mcomp_test_costs(integration-production_bank:1000 integration-growing_bank:100 integration-tellers:150)
 mcomp_long_under(thread integration bank tellers)
