@@ -5,7 +5,9 @@
  *      struct mcomp_value value = {0};   // in C++: = {}
  *      mcomp_dict_open(grid, "sessions", NULL, &sessions, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_dict_put(sessions, "ana", 3, mcomp_text("hello"), 0, MCOMP_PUT_ALWAYS, NULL, MCOMP_TIMEOUT_DEFAULT,
- * &error); mcomp_dict_get(sessions, "ana", 3, &value, MCOMP_TIMEOUT_DEFAULT, &error); mcomp_value_free(&value);
+ *                     &error);
+ *      mcomp_dict_get(sessions, "ana", 3, &value, MCOMP_TIMEOUT_DEFAULT, &error);
+ *      mcomp_value_free(&value);
  *      mcomp_dict_close(sessions);
  *
  *  Each call on a key is atomic and executes only once, even if it is resent or the server is killed. After

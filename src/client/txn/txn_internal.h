@@ -8,8 +8,7 @@
  *
  *      run (op with a callback)  --waits for lanes-->  tries  --conflict-->  pauses  --> waits for lanes ...
  *                                                        |
- *                                  attempt (op without a callback, its pieces) --outcome--> the run ends --> ...
- *                                  --finished--> freed
+ *                    attempt (op without a callback, its pieces) --outcome--> the run ends --> ... --finished--> freed
  *
  *  After conflicts with other transactions of the same handle, a run first queues for its turn (txn_queueing.h).
  *

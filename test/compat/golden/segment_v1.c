@@ -2,8 +2,8 @@
 /** Generates segment-v1: a segment of release 0.1 (commit 4b86369) whose server was killed in the middle of a write and
  *  of a commit. To regenerate it, run this in a built working tree of that commit:
  *
- *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/storage/segment -o make segment_v1.c
- *      test/unit/storage/segment/{fixture,stepper}.c \
+ *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/storage/segment -o make segment_v1.c \
+ *          test/unit/storage/segment/{fixture,stepper}.c \
  *          build/release/src/storage/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread &&
  *          ./make >segment-v1
  *
