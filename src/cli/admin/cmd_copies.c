@@ -335,7 +335,7 @@ static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, stru
         else if (cli->err_terminal && !teardown->fatal &&
                  strncmp(teardown->last_printed, now, WAIT_REASON_BYTES - 1) != 0)
             fprintf(stderr, "node %" PRIu32 ": %s\n", i, now);
-        snprintf(teardown->last_printed, WAIT_REASON_BYTES, "%s", now);
+        snprintf(teardown->last_printed, WAIT_REASON_BYTES, "%.*s", (int)WAIT_REASON_BYTES - 1, now);
         left += !teardown->done && !teardown->fatal;
     }
     fflush(stdout);
