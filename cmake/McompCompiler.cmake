@@ -10,6 +10,8 @@ target_compile_definitions(mcomp_flags INTERFACE _GNU_SOURCE MCOMP_VERSION="${PR
 target_include_directories(mcomp_flags INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/src)
 
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+# musl takes the stack size of threads from the program's header, and defaults to 128 KiB. This is glibc's usual size.
+add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:LINKER:-z,stack-size=8388608>)
 # gcc zeroes structures of more than 80 bytes with "rep stos", which takes the processor long to begin: that was 6 % of the client's time for a read.
 include(CheckCCompilerFlag)
 set(short_memset -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign)

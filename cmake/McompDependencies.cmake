@@ -31,6 +31,14 @@ foreach(function nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_m
 endforeach()
 unset(CMAKE_REQUIRED_LIBRARIES)
 
+# musl comes without these headers.
+include(CheckIncludeFiles)
+check_include_files("sys/queue.h;linux/futex.h" HAVE_SYSTEM_HEADERS)
+if(NOT HAVE_SYSTEM_HEADERS)
+  unset(HAVE_SYSTEM_HEADERS CACHE)
+  message(FATAL_ERROR "mcomp needs sys/queue.h and the kernel's headers. On Alpine: apk add bsd-compat-headers linux-headers")
+endif()
+
 # libev has no pkg-config file.
 find_path(LIBEV_INCLUDE ev.h)
 find_library(LIBEV_LIBRARY ev)
@@ -47,17 +55,23 @@ if(NOT PROTOC_C)
 endif()
 
 # For two copies of each byte. Debian 12 has it in its backports, which scripts/install-deps knows; 0.15, in Debian 12 itself, can lose entries that were
-# adopted. After 0.22, the library frees other memory itself than before. It becomes part of our programs, which so need no package of it. They use its
-# algorithm alone, without its files and connections, and so need neither libuv nor liblz4.
+# adopted. After 0.22, the library frees other memory itself than before. The static library is preferred: mcompd uses only its
+# algorithm, and then needs no package of libraft, libuv or liblz4. Fedora has only the shared one.
 unset(RAFT_FOUND CACHE) # it may have been removed, or replaced by an older one
 pkg_check_modules(RAFT QUIET raft)
-find_library(RAFT_LIBRARY libraft.a HINTS ${RAFT_LIBDIR})
-if(RAFT_FOUND AND EXISTS "${RAFT_LIBRARY}" AND RAFT_VERSION VERSION_GREATER_EQUAL 0.22 AND RAFT_VERSION VERSION_LESS 0.23)
+if(NOT EXISTS "${RAFT_LIBRARY}")
+  unset(RAFT_LIBRARY CACHE)
+endif()
+find_library(RAFT_LIBRARY NAMES libraft.a raft NAMES_PER_DIR HINTS ${RAFT_LIBDIR})
+set(raft_remedy "run scripts/install-deps, or install the tag v0.22.1 of https://github.com/cowsql/raft")
+if(RAFT_FOUND AND NOT RAFT_LIBRARY)
+  message(STATUS "without copies = 2, because ${RAFT_LIBDIR} has neither libraft.a nor libraft.so: ${raft_remedy}")
+elseif(RAFT_FOUND AND RAFT_VERSION VERSION_GREATER_EQUAL 0.22 AND RAFT_VERSION VERSION_LESS 0.23)
   add_library(libraft INTERFACE)
   target_include_directories(libraft SYSTEM INTERFACE ${RAFT_INCLUDEDIR})
   target_link_libraries(libraft INTERFACE ${RAFT_LIBRARY})
 elseif(RAFT_FOUND)
-  message(STATUS "without copies = 2, which needs libraft 0.22.x, and this is ${RAFT_VERSION}: scripts/install-deps")
+  message(STATUS "without copies = 2, which needs libraft 0.22.x, and this is ${RAFT_VERSION}: ${raft_remedy}")
 else()
-  message(STATUS "without copies = 2, which needs libraft 0.22.x: scripts/install-deps")
+  message(STATUS "without copies = 2, which needs libraft 0.22.x: ${raft_remedy}")
 endif()

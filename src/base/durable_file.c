@@ -5,9 +5,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <linux/fs.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #define PATH_BYTES 4352u
@@ -54,7 +56,8 @@ bool durable_file_create_directory(const char *directory)
 
 static int rename_without_replacing(const char *temporary, const char *path)
 {
-    int rc = renameat2(AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE);
+    /* musl has no wrapper before 1.2.6. */
+    int rc = (int)syscall(SYS_renameat2, AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE);
     if (rc == 0 || (errno != EINVAL && errno != ENOSYS))
         return rc;
     if (access(path, F_OK) != 0) /* the file system lacks the flag; a racy check is the best that all of them support */

@@ -111,10 +111,8 @@ enum mcomp_status err_sys(struct err *err, int sys_errno, const char *format, ..
         err->sys_errno = sys_errno;
         print(err, format, args);
         va_end(args);
-        char reason[128];
         err_append(err, ": ");
-        /* The GNU strerror_r returns the text, which need not be in the buffer. */
-        err_append(err, strerror_r(sys_errno, reason, sizeof reason));
+        err_append(err, strerror(sys_errno)); /* thread-safe in musl, and in glibc from 2.32 */
         err_append(err, limit_of_errno(sys_errno));
     }
     return code;

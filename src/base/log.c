@@ -193,7 +193,11 @@ void log_err(enum log_level level, const char *mod, const char *op, const char *
     line_begin(&line, level, mod, op);
     line_add_keys(&line, keys);
     line_add(&line, " code=%s", status_name(err->code));
+#ifdef __GLIBC__
     const char *name = err->sys_errno ? strerrorname_np(err->sys_errno) : NULL;
+#else
+    const char *name = NULL;
+#endif
     if (name)
         line_add(&line, " errno=%s", name);
     else if (err->sys_errno)

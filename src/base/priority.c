@@ -35,7 +35,7 @@ static _Thread_local int front_nice, back_nice; /* before the thread went to the
 /** Whoever gave this process a policy of their own, as by chrt, knows better. Only the usual ones have slices, and only they take a nice value here. */
 void priority_prompt(void)
 {
-    int policy = sched_getscheduler(0) & ~SCHED_RESET_ON_FORK;
+    int policy = (int)syscall(SYS_sched_getscheduler, 0) & ~SCHED_RESET_ON_FORK; /* musl's wrapper always fails */
     if (policy != SCHED_OTHER && policy != SCHED_BATCH)
         return;
     struct attributes wanted = {.size = sizeof wanted, .flags = KEEP_POLICY, .nice = getpriority(PRIO_PROCESS, 0), .runtime = SLICE_NS};

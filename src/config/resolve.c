@@ -96,8 +96,7 @@ enum mcomp_status config_resolve(const struct config_endpoint *endpoint, bool pa
         keep_reachable(out, out_len, count);
     if (*count > 0)
         return MCOMP_OK;
-    char reason[128];
-    const char *text = rc == 0 ? "no address" : rc == EAI_SYSTEM ? strerror_r(sys_errno, reason, sizeof reason) : gai_strerror(rc);
+    const char *text = rc == 0 ? "no address" : rc == EAI_SYSTEM ? strerror(sys_errno) : gai_strerror(rc);
     char quoted[TEXT_QUOTE_BYTES];
     return err_set(err, MCOMP_UNAVAILABLE, "cannot resolve %s: %s", text_quote(endpoint->host, quoted), text);
 }

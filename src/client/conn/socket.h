@@ -43,7 +43,7 @@ ssize_t socket_receive_parts(struct channel *socket, const struct iovec *iov, si
 /** Returns the number of bytes received, 0 on EOF, or -1 and errno (EAGAIN if no data is available). */
 static inline ssize_t socket_receive(struct channel *socket, const struct iovec *iov, size_t iovs)
 {
-    struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = iovs};
+    struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = (int)iovs};
     ssize_t n;
     if (iovs == 1)
         return channel_recv(socket, iov->iov_base, iov->iov_len);
@@ -59,7 +59,7 @@ static inline ssize_t socket_receive(struct channel *socket, const struct iovec 
  *  also results in EAGAIN. */
 static inline ssize_t socket_wait_and_receive(struct channel *socket, const struct iovec *iov, size_t iovs)
 {
-    struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = iovs};
+    struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = (int)iovs};
     if (socket->tls)
         return socket_receive(socket, iov, iovs);
     ssize_t n = iovs == 1 ? recv(socket->fd, iov->iov_base, iov->iov_len, 0) : recvmsg(socket->fd, &message, 0);

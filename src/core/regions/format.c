@@ -12,7 +12,7 @@
 #define VERSION 1u
 #define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* largest element size that numpy allows */
 
-static const char magic[8] = "mcompdir";
+static const char magic[8] = {'m', 'c', 'o', 'm', 'p', 'd', 'i', 'r'};
 
 enum header_offset { VERSION_AT = 8, SLOTS_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
 enum entry_offset {

@@ -114,7 +114,7 @@ static inline ssize_t channel_recv(struct channel *channel, void *to, size_t cap
 /** Sends like sendmsg(2) with MSG_DONTWAIT | MSG_NOSIGNAL. Never fails with EINTR. */
 static inline ssize_t channel_send(struct channel *channel, const struct iovec *parts, size_t count)
 {
-    const struct msghdr message = {.msg_iov = (struct iovec *)parts, .msg_iovlen = count};
+    const struct msghdr message = {.msg_iov = (struct iovec *)parts, .msg_iovlen = (int)count};
     ssize_t n;
     if (__builtin_expect(channel->tls != NULL, 0))
         return channel_tls_send(channel, parts, count);
