@@ -11,3 +11,12 @@ set_tests_properties(releases-commandline PROPERTIES LABELS "compat/releases;lon
 mcomp_add_test(releases-job_records ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_job_records.py)
 set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+
+# The client tests of earlier releases, for each language that has a module here: see released_tests.py.
+file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
+foreach(module ${modules})
+  string(REGEX REPLACE ".*test_released_(.*)\\.py$" "released-tests-\\1" name ${module})
+  mcomp_add_test(${name} ${MCOMP_PYTHON} ${module})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS "compat/releases;released-tests;long" SKIP_RETURN_CODE 77
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+endforeach()

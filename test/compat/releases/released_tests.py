@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the client tests of earlier releases against today's libraries and servers.
+
+Each language has a module test_released_LANGUAGE.py, and a list excluded/LANGUAGE.txt of the tests that cannot pass.
+A line of that list has the releases (0.3 or 0.3,0.4), the test's name and the reason, separated by two or more spaces.
+A test may be excluded for its wording or for a private name, but not for behaviour that programs rely on."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from lib import releases
+
+COMMITS = {"0.3": "5ace7b0", "0.4": "d98959e8"}
+TOP = Path(releases.TOP)
+BUILD = Path(os.environ.get("MCOMP_BUILD") or TOP / "build" / "release").resolve()
+
+
+def excluded(language: str, release: str) -> list[str]:
+    """Returns the names of a release's excluded tests."""
+    path = Path(__file__).parent / "excluded" / f"{language}.txt"
+    names = []
+    for line in path.read_text(encoding="utf-8").splitlines():
+        if not line or line.startswith("#"):
+            continue
+        fields = re.split(r" {2,}", line.strip(), maxsplit=2)
+        if len(fields) != 3 or not set(fields[0].split(",")) <= set(COMMITS):
+            raise ValueError(f"{path}: expected releases, a name and a reason: {line}")
+        if release in fields[0].split(","):
+            names.append(fields[1])
+    return names
+
+
+def checkout(test: unittest.TestCase, release: str) -> Path:
+    """Returns a copy of a release's sources, in which the test can replace the library. It lasts until the test ends."""
+    tree = Path(test.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-released-"))) / release
+    shutil.copytree(releases.sources(COMMITS[release]), tree, symlinks=True, ignore=_build_directory)
+    return tree
+
+
+def _build_directory(_directory: str, names: list[str]) -> list[str]:
+    return ["build"] if "CMakePresets.json" in names else []
+
+
+def run(tree: Path, directory: str, *command: str | Path, **environment: str) -> None:
+    """Runs a command in a directory of a checkout, with the release's test/lib and today's servers. It must succeed."""
+    defaults = {"MCOMP_BUILD": str(BUILD), "PYTHONPATH": str(tree / "test")}
+    subprocess.run(command, cwd=tree / directory, env={**os.environ, **defaults, **environment}, check=True)

@@ -1,0 +1,60 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The released tests of libmcomp's public API. Their programs are compiled with the release's headers and linked with
+today's shared library, so they check the ABI too. The unit tests are left out: they link with private functions."""
+
+from __future__ import annotations
+
+import re
+import sys
+import unittest
+from pathlib import Path
+
+from released_tests import BUILD, checkout, excluded, run
+
+from lib import case
+
+PROGRAMS = ("*_user.c", "dict_reader.c", "lock_steps.c", "transfers.c")
+TESTS = ("test_*_library.py", "test_open_regions.py", "test_locks.py", "test_transfers.py")
+
+
+def find(tree: Path, patterns: tuple[str, ...]) -> list[Path]:
+    return sorted(path for pattern in patterns for path in (tree / "test" / "integration").rglob(pattern))
+
+
+def build_programs(tree: Path) -> Path:
+    """Returns a build directory with today's servers and the release's test programs."""
+    build, library = tree / "build", BUILD / "src" / "client"
+    programs = build / "test" / "integration"
+    programs.mkdir(parents=True)
+    for name in ("src", "proto"):
+        (build / name).symlink_to(BUILD / name)
+    flags = ["-D_GNU_SOURCE", "-Iinclude", "-pthread", f"-L{library}", f"-Wl,-rpath,{library}", "-lmcomp"]
+    for source in find(tree, PROGRAMS):
+        run(tree, ".", "cc", source, "-o", programs / source.stem, *flags)
+    return build
+
+
+class C(unittest.TestCase):
+    def check(self, release: str) -> None:
+        tree = checkout(self, release)
+        build = build_programs(tree)
+        for path in find(tree, TESTS):
+            source = path.read_text(encoding="utf-8")
+            for name in excluded("c", release):
+                module, test = name.split(".")
+                if module == path.stem:  # a method, or one of the cases that a method passes to its program
+                    source = re.sub(rf'"{test}",|, "{test}"', "", source.replace(f"def {test}(", f"def _{test}("))
+            path.write_text(source, encoding="utf-8")
+            with self.subTest(path.stem):
+                run(tree, ".", sys.executable, path, MCOMP_BUILD=str(build))
+
+    def test_0_3(self) -> None:
+        self.check("0.3")
+
+    def test_0_4(self) -> None:
+        self.check("0.4")
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,49 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The released tests of the Go client, compiled into today's package."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import unittest
+
+from released_tests import TOP, checkout, excluded, run
+
+from lib import case
+
+# Private names with which tests of the public API shorten or extend a timeout.
+RENAMED = {"watchPatience": "watchTimeout", "snapdLook": "snapdPollInterval"}
+
+
+def without_functions(source: str, names: list[str]) -> str:
+    """Removes functions, and the imports that only they use. Skipping them would not do, since they may not compile."""
+    for name in names:
+        source = re.sub(rf"(?ms)^func (\([^)]*\) )?{name}\(.*?^}}\n", "", source)
+    for line, package in re.findall(r'(?m)^(\t"(?:[\w./]+/)?(\w+)"\n)', source):
+        if not re.search(rf"(?<![\w.]){package}\.[A-Z]", source):
+            source = source.replace(line, "")
+    return source
+
+
+class Go(unittest.TestCase):
+    def check(self, release: str) -> None:
+        tree = checkout(self, release)
+        package = tree / "clients" / "go"
+        tests = {path: path.read_text(encoding="utf-8") for path in package.rglob("*_test.go")}
+        shutil.rmtree(package)
+        shutil.copytree(TOP / "clients" / "go", package, symlinks=True, ignore=shutil.ignore_patterns("*_test.go"))
+        for path, source in tests.items():
+            renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
+            path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
+        run(tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_TAKEOVER="1")
+
+    def test_0_3(self) -> None:
+        self.check("0.3")
+
+    def test_0_4(self) -> None:
+        self.check("0.4")
+
+
+if __name__ == "__main__":
+    case.main()
