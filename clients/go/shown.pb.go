@@ -140,6 +140,9 @@ type OperationCount = pbOperationCount
 //	JoinText                   string // why this node, or the next added one, has not joined yet; human-readable; empty if no node is trying to
 //	JoinedNs                   uint64 // when this added node joined, nanoseconds since 1970; 0 for an initial node, or if unknown
 //	Migration                  *MigrationStatus // absent: the server is too old to migrate structures
+//	CaEndS                     uint64 // when the CA certificate that this process trusts expires, seconds since 1970; 0 = none, or unknown
+//	CouncilMembers             uint32 // the council consists of the home processes of this many first nodes; 0 = there is none, or unknown
+//	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:

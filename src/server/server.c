@@ -25,6 +25,7 @@
 #include "server/migration/shared.h"
 #include "server/migration/thread.h"
 #include "server/monitor/disks_status.h"
+#include "server/monitor/process_status.h"
 #include "server/names/region_service.h"
 #include "server/names/name_fetcher.h"
 #include "server/recovery/first_start.h"
@@ -709,15 +710,8 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     result->buffered_out = buffers_get(&server->buffers.out);
     oplog_counts(server->node.oplog, &result->oplog_lines, &result->oplog_dropped);
     restore_gate_fill_status(server->node.gate, result);
-    char problem[ERR_TEXT_BYTES];
-    result->state_unsafe = node_state_problem(&server->node.lost->state, problem)[0] != 0;
     result->exposed = atomic_load(&server->exposed);
-    if (tls_context_get_default()) {
-        struct identity self;
-        tls_context_get_identity(tls_context_get_default(), &self);
-        result->secure = true;
-        result->certificate_end_s = self.not_after_s > 0 ? (uint64_t)self.not_after_s : 0;
-    }
+    process_status_fill(result);
     if (server->node.primary)
         fill_copies(server, result);
     server_fill_journal(config, &server->journal, result);

@@ -99,7 +99,7 @@ SCHEMA = {
         77: ("journal_sync_ns", "uint"), 78: ("disks", "uint"), 79: ("disks_text", "string"), 80: ("recent_resyncs", "uint"),
         75: ("snapshot_addresses", "*string"), 76: ("second_snapshot_addresses", "*string"),
         100: ("node_count", "uint"), 101: ("added_nodes", "*AddedNode"), 102: ("joining", "bool"), 103: ("join_text", "string"), 104: ("joined_ns", "uint"),
-        110: ("migration", "MigrationStatus")},
+        110: ("migration", "MigrationStatus"), 130: ("ca_end_s", "uint"), 131: ("council_members", "uint"), 132: ("council_problem", "string")},
     "AddedNode": {1: ("address", "string"), 2: ("second_address", "string"), 3: ("snapshot_address", "string"), 4: ("second_snapshot_address", "string")},
     "ConnectedUser": {1: ("user", "string"), 2: ("address", "string")},
     "OperationCount": COUNT,

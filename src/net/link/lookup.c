@@ -70,6 +70,10 @@ static void look_up(enum lookup_of of, const struct config_node *node, struct re
         lookup_server(node, resolved);
     else if (of == LOOKUP_SNAPSHOT_PROCESSES)
         lookup_snapshot_process(node, resolved);
+    else if (of == LOOKUP_HOME_SNAPSHOT_PROCESSES)
+        look_up_both(&node->snapshot_address, &none, resolved);
+    else if (of == LOOKUP_SECOND_SNAPSHOT_PROCESSES)
+        look_up_both(&node->second_snapshot_address, &none, resolved);
     else
         look_up_both(of == LOOKUP_HOME_PROCESSES ? &node->address : &node->second_address, &none, resolved);
 }

@@ -31,6 +31,8 @@ void lookup_snapshot_process(const struct config_node *node, struct resolved *re
 enum lookup_of {
     LOOKUP_SERVERS, /* whichever of a node's processes serves it: as lookup_server() */
     LOOKUP_SNAPSHOT_PROCESSES, /* whichever of them is beside that one */
+    LOOKUP_HOME_SNAPSHOT_PROCESSES,
+    LOOKUP_SECOND_SNAPSHOT_PROCESSES,
     LOOKUP_HOME_PROCESSES,
     LOOKUP_SECOND_PROCESSES
 };

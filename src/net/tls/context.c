@@ -33,7 +33,8 @@ struct file_stamp {
 struct tls_context {
     char grid[GRID_NAME_BYTES_MAX + 1];
     _Atomic uint32_t version; /* incremented on each reload */
-    pthread_mutex_t lock;     /* guards the fields below */
+    _Atomic uint64_t ca_expiry_s;
+    pthread_mutex_t lock; /* guards the fields below */
     struct tls_context_files files;
     SSL_CTX *tls; /* owned; sessions hold their own references */
     struct identity self;
@@ -138,6 +139,28 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
                                "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
     build_chain_once(tls);
     return load_key(tls, files->key, err);
+}
+
+/** Returns the earliest expiry among the CAs above our certificate, or 0. Other CAs in the file do not count. */
+static uint64_t find_ca_expiry(SSL_CTX *tls)
+{
+    STACK_OF(X509) *intermediates = NULL, *chain = NULL;
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
+    uint64_t earliest_s = 0;
+    (void)SSL_CTX_get0_chain_certs(tls, &intermediates);
+    if (verifier &&
+        X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(tls), SSL_CTX_get0_certificate(tls), intermediates) == 1) {
+        (void)X509_verify_cert(verifier); /* builds the chain even if a certificate has expired */
+        chain = X509_STORE_CTX_get0_chain(verifier);
+    }
+    for (int i = 1; i < sk_X509_num(chain); i++) {
+        int64_t expiry_s = certificate_time_to_unix(X509_get0_notAfter(sk_X509_value(chain, i)));
+        if (expiry_s > 0 && (!earliest_s || (uint64_t)expiry_s < earliest_s))
+            earliest_s = (uint64_t)expiry_s;
+    }
+    X509_STORE_CTX_free(verifier);
+    ERR_clear_error();
+    return earliest_s;
 }
 
 static void set_options(SSL_CTX *tls, enum config_records records)
@@ -264,6 +287,8 @@ enum mcomp_status tls_context_reload(struct tls_context *context, const struct t
         SSL_CTX_free(tls);
         return code;
     }
+    if (self.role == IDENTITY_NODE)
+        atomic_store(&context->ca_expiry_s, find_ca_expiry(tls));
     pthread_mutex_lock(&context->lock);
     SSL_CTX *old = context->tls;
     context->tls = tls;
@@ -323,6 +348,11 @@ void tls_context_get_identity(struct tls_context *context, struct identity *self
     pthread_mutex_lock(&context->lock);
     *self = context->self;
     pthread_mutex_unlock(&context->lock);
+}
+
+uint64_t tls_context_get_ca_expiry(struct tls_context *context)
+{
+    return atomic_load(&context->ca_expiry_s);
 }
 
 enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version,

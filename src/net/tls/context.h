@@ -51,6 +51,10 @@ void tls_context_get_files(struct tls_context *context, struct tls_context_files
 /** Copies the identity in our own certificate. */
 void tls_context_get_identity(struct tls_context *context, struct identity *self);
 
+/** Returns when the first CA certificate in a node's own chain expires, in seconds since 1970. Returns 0 for a client's
+ *  context, or if the issuer is unknown. */
+uint64_t tls_context_get_ca_expiry(struct tls_context *context);
+
 /** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and
  *  records which list was checked, so that further calls cost one load. Errors: UNAUTHENTICATED. */
 MUST_CHECK enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer,

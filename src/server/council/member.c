@@ -14,6 +14,7 @@
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/internal.h"
+#include "server/monitor/process_status.h"
 #include "storage/segment/segment.h"
 
 #define NO_LEADER_WARN_TICKS 30u /* Ticks without a leader before a warning is logged. */
@@ -295,6 +296,8 @@ static void update_status(struct council_member *member)
         log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u",
                  member->service.leader);
     member->leaderless_ticks = has_leader ? 0 : member->leaderless_ticks + 1;
+    if (has_leader || member->leaderless_ticks >= NO_LEADER_WARN_TICKS) /* an election is not a problem */
+        process_status_set_council(member->poll.voters, has_leader ? "" : reason[0] ? reason : "it has no leader");
     if (member->leaderless_ticks == NO_LEADER_WARN_TICKS)
         log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s",
                  reason);
@@ -446,6 +449,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     pthread_mutex_init(&member->lock, NULL);
     snprintf(member->wait_reason, sizeof member->wait_reason,
              "the council has not been asked yet which process serves this node");
+    process_status_set_council(consensus_voters(options->config), "it has not answered yet");
     enum mcomp_status code = start_member(member, err);
     if (code == MCOMP_OK)
         *out = member;

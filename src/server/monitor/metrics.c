@@ -17,6 +17,7 @@
 #include "server/gateway/call_counts.h"
 #include "server/gateway/gateway.h"
 #include "server/join/membership.h"
+#include "server/monitor/process_status.h"
 #include "server/monitor/snapshot_status.h"
 #include "server/request/lock_service.h"
 #include "server/structures/structure_metrics.h"
@@ -38,8 +39,9 @@ struct metrics {
     bool journal_fails;                       /* such a process cannot open its journal */
     const _Atomic uint64_t *replayed_bytes;   /* borrowed, or NULL */
     struct server *server;                    /* borrowed; NULL: the process does not serve the node now */
-    pthread_mutex_t lock;                     /* guards the next, which may take seconds: each request has a thread, so that others are answered meanwhile */
+    pthread_mutex_t lock;                     /* guards the next two, which may take seconds: each request has a thread, so others are answered meanwhile */
     struct snapshot_status_client *snapshots; /* owned; NULL: the node has no snapshot process */
+    struct snapshot_status_client *own_snapd; /* owned; with two copies, the snapshot process next to this process, or else NULL */
     struct structure_counter *counter; /* owned */
     struct listener listener;
     struct ev_loop *loop;  /* owned; accepts connections on `thread`, so that /alive answers while the main loop replays a journal */
@@ -78,7 +80,6 @@ static void put_node(FILE *out, const struct server *server, const Mcomp__V1__St
         {"mcomp_segment_attaches", "gauge", "Server processes that have attached to the segment since its memory was made.", status->attach_count},
         {"mcomp_restore_state", "gauge", "0: the node serves its bytes; otherwise a restore is in progress or incomplete.", status->restore_state},
         {"mcomp_memory_lost", "gauge", "1: the node lost its memory and refuses requests.", status->lost_ns != 0},
-        {"mcomp_state_unsafe", "gauge", "1: the state folder cannot be written, so after a reboot the node may serve zeros.", status->state_unsafe},
         {"mcomp_connections", "gauge", "Connections open now.", status->connections},
         {"mcomp_connections_accepted_total", "counter", "Connections accepted.", status->connections_accepted},
         {"mcomp_connections_refused_total", "counter", "Connections refused because of a limit.", status->connections_refused},
@@ -197,10 +198,37 @@ static void put_state(FILE *out, const Mcomp__V1__StatusResult *status)
         {"mcomp_delay_seconds", "gauge", "The longest time, in the last ten seconds, for which a thread of the server that had something to do did not get the "
          "processor.", seconds(status->delay_ns)},
         {"mcomp_exposed", "gauge", "1: there is no TLS, and other machines can connect.", status->exposed},
-        {"mcomp_certificate_remaining_seconds", "gauge", "Time until the node's certificate expires; negative once it has.",
-         (double)status->certificate_end_s - seconds(clock_utc_ns())},
     };
-    put_figures(out, figures, status->secure ? 3 : 2);
+    put_figures(out, figures, sizeof figures / sizeof *figures);
+}
+
+/** Writes the metrics that a process has in any role. */
+static void put_process(FILE *out)
+{
+    const struct member *self = membership_self();
+    Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
+    process_status_fill(&status);
+    fprintf(out, "# HELP mcomp_process_info What this process is, whether or not it serves its node.\n# TYPE mcomp_process_info gauge\n"
+            "mcomp_process_info{grid=\"%s\",node=\"%" PRIu32 "\",process=\"%s\",version=\"%s\"} 1\n", self->config->grid, self->node,
+            self->second ? "second" : "home", MCOMP_VERSION);
+    const struct figure unsafe = {"mcomp_state_unsafe", "gauge", "1: the state folder cannot be written, so after a reboot the node may serve zeros.",
+                                  status.state_unsafe};
+    put_figures(out, &unsafe, 1);
+    const struct figure certificates[] = {
+        {"mcomp_certificate_remaining_seconds", "gauge", "Time until the node's certificate expires; negative once it has.",
+         (double)status.certificate_end_s - seconds(clock_utc_ns())},
+        {"mcomp_ca_remaining_seconds", "gauge", "Time until this process's copy of the CA certificate expires; negative once it has.",
+         (double)status.ca_end_s - seconds(clock_utc_ns())},
+    };
+    if (status.secure)
+        put_figures(out, certificates, status.ca_end_s ? 2 : 1);
+    const struct figure council[] = {
+        {"mcomp_council_members", "gauge", "Members of a complete council.", status.council_members},
+        {"mcomp_council_member", "gauge", "1: this process is one of them.", !self->second && self->node < status.council_members},
+        {"mcomp_council_has_leader", "gauge", "1: this process is in contact with the council's leader, which needs a majority.", !status.council_problem[0]},
+    };
+    if (status.council_members)
+        put_figures(out, council, sizeof council / sizeof *council);
 }
 
 static void put_growth(FILE *out, const struct config *config, const Mcomp__V1__StatusResult *status)
@@ -235,12 +263,14 @@ static void put_last_snapshot(FILE *out, const RoundStatus *status, const RoundS
     put_figures(out, figures, sizeof figures / sizeof *figures);
 }
 
-static void put_snapshots(FILE *out, const struct config *config, struct snapshot_status_client *snapshots)
+static void put_snapshots(FILE *out, const struct metrics *metrics, bool is_serving)
 {
-    const RoundStatus *status, *newest;
-    snapshot_status_query(snapshots, &status, &newest);
+    const struct config *config = metrics->config;
+    const RoundStatus *status, *newest, *ignored;
+    (void)snapshot_status_query(metrics->snapshots, &status, &newest);
+    bool is_up = is_serving || !metrics->own_snapd ? status != NULL : snapshot_status_query(metrics->own_snapd, &ignored, &ignored);
     const struct figure always[] = {
-        {"mcomp_snapshot_process_up", "gauge", "1: the node's snapshot process answers.", status != NULL},
+        {"mcomp_snapshot_process_up", "gauge", "1: the snapshot process next to this server answers.", is_up},
         {"mcomp_snapshot_interval_seconds", "gauge", "Time from one snapshot to the next; 0: only on request.", seconds(config->snapshot.interval_ns)},
     };
     put_figures(out, always, sizeof always / sizeof *always);
@@ -359,11 +389,12 @@ static char *make_text(struct metrics *metrics, size_t *bytes)
         else
             put_standby(out, metrics);
         pthread_rwlock_unlock(&metrics->serving);
+        put_process(out);
         if (gateway_is_enabled())
             put_gateway(out);
         pthread_mutex_lock(&metrics->lock);
         if (metrics->snapshots)
-            put_snapshots(out, metrics->config, metrics->snapshots);
+            put_snapshots(out, metrics, serves.value != 0);
         pthread_mutex_unlock(&metrics->lock);
         if (fclose(out) != 0) {
             free(text);
@@ -612,7 +643,10 @@ enum mcomp_status metrics_start(struct metrics *metrics, const struct config *co
     metrics->loop = ev_loop_new(EVFLAG_AUTO);
     if (!metrics->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop for metrics");
-    enum mcomp_status code = snapshot_status_open(&metrics->snapshots, config, node, err);
+    enum mcomp_status code = snapshot_status_open(&metrics->snapshots, config, node, LOOKUP_SNAPSHOT_PROCESSES, err);
+    if (code == MCOMP_OK && config->copies > 1)
+        code = snapshot_status_open(&metrics->own_snapd, config, node,
+                                    membership_self()->second ? LOOKUP_SECOND_SNAPSHOT_PROCESSES : LOOKUP_HOME_SNAPSHOT_PROCESSES, err);
     if (code != MCOMP_OK)
         return code;
     metrics->counter = structure_counter_open(STRUCTURES_COUNT_NS, STRUCTURES_PAUSE_NS);
@@ -646,6 +680,7 @@ void metrics_stop(struct metrics *metrics)
         MHD_stop_daemon(metrics->daemon);
     relays_close(&metrics->relays);
     snapshot_status_close(metrics->snapshots);
+    snapshot_status_close(metrics->own_snapd);
     structure_counter_close(metrics->counter);
     if (metrics->loop)
         ev_loop_destroy(metrics->loop);

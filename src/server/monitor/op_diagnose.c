@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The Diagnose request: checks for common problems, such as unreachable nodes, from this node's point of view. */
-#include "server/request/execute.h"
+#include "server/monitor/op_diagnose.h"
 
 #include <mntent.h>
 #include <stdio.h>
@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "net/link/dialler.h"
+#include "server/request/execute.h"
 #include "server/txn/txn_peers.h"
 #include "storage/segment/prefault.h"
 
@@ -20,7 +21,6 @@
 #define PROBE_DEFAULT_MS 2000u
 #define PROBE_MAX_MS 10000u /* upper limit, since the probe blocks a worker */
 #define SHARED_MEMORY "/dev/shm"
-#define HUGE_PAGES_BYTES 32u
 
 /** The result of probing one node. */
 struct peer_result {
@@ -193,6 +193,23 @@ static void read_huge_page_policy(char text[HUGE_PAGES_BYTES])
         snprintf(text, HUGE_PAGES_BYTES, "advise");
 }
 
+void diagnose_fill_local(const struct config *config, Mcomp__V1__DiagnoseResult *result,
+                         char huge_pages[HUGE_PAGES_BYTES])
+{
+    struct statvfs shm;
+    struct rlimit files;
+    if (statvfs(SHARED_MEMORY, &shm) == 0) {
+        result->shared_memory_bytes = shm.f_blocks * shm.f_frsize;
+        result->shared_memory_free_bytes = shm.f_bavail * shm.f_frsize;
+    }
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+        result->files_max = files.rlim_cur;
+    read_huge_page_policy(huge_pages);
+    result->huge_pages = huge_pages;
+    result->config_hash = rights_config_hash(config);
+    result->time_ns = clock_utc_ns();
+}
+
 enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request,
                                  struct reply *reply)
 {
@@ -201,8 +218,6 @@ enum execute_result run_diagnose(const struct executor *executor, const struct w
     struct peer_result *probed = arena_alloc(executor->arena, nodes * sizeof *probed);
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];
     Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
-    struct statvfs shm;
-    struct rlimit files;
     char huge_pages[HUGE_PAGES_BYTES];
     if (!probed || !probe_peers(node, probed, nodes, request->timeout_ms, executor->arena))
         return reply_fail_memory(node, request, reply);
@@ -210,15 +225,6 @@ enum execute_result run_diagnose(const struct executor *executor, const struct w
         if (peer != node->number)
             peers[result.n_peers++] = &probed[peer].state;
     result.peers = peers;
-    if (statvfs(SHARED_MEMORY, &shm) == 0) {
-        result.shared_memory_bytes = shm.f_blocks * shm.f_frsize;
-        result.shared_memory_free_bytes = shm.f_bavail * shm.f_frsize;
-    }
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
-        result.files_max = files.rlim_cur;
-    read_huge_page_policy(huge_pages);
-    result.huge_pages = huge_pages;
-    result.config_hash = rights_config_hash(node->config);
-    result.time_ns = clock_utc_ns();
+    diagnose_fill_local(node->config, &result, huge_pages);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_DIAGNOSE, &result);
 }

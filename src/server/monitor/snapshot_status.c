@@ -21,6 +21,7 @@ struct snapshot_status_client {
     struct dialler dialler;
     Response *responses[IDS]; /* owned; the last response to each request ID */
     bool awaited[IDS];
+    bool is_standby; /* During this query, the process replied that it does not act for the node. */
 };
 
 static struct outgoing *build_query(const struct snapshot_status_client *client, uint64_t id)
@@ -57,6 +58,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
                  response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS &&
                  response->round_status->node == node;
     if (!valid) {
+        client->is_standby = response && response->status == MCOMP__SNAPSHOT__V1__STATUS__STATUS_UNAVAILABLE;
         err_set(&err, MCOMP_UNAVAILABLE, "it is not the snapshot process of node %" PRIu32, node);
         mcomp__snapshot__v1__response__free_unpacked(response, NULL);
         dialler_refuse(&client->dialler, node, &err);
@@ -93,7 +95,7 @@ static void send_query(struct snapshot_status_client *client, int id)
     dialler_send(&client->dialler, client->node, out);
 }
 
-void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__Snapshot__V1__RoundStatus **status,
+bool snapshot_status_query(struct snapshot_status_client *client, const Mcomp__Snapshot__V1__RoundStatus **status,
                            const Mcomp__Snapshot__V1__RoundStatus **newest)
 {
     struct ev_loop *loop = client->loop;
@@ -101,6 +103,7 @@ void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__S
     if (dialler_state(&client->dialler, client->node) == DIAL_CLOSED)
         client->awaited[ID_STATUS] = client->awaited[ID_NEWEST] = false;
     free_response(client, ID_STATUS);
+    client->is_standby = false;
     send_query(client, ID_STATUS);
     send_query(client, ID_NEWEST); /* this query may be slow, because it reads the disk */
     ev_now_update(loop);
@@ -110,15 +113,17 @@ void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__S
     ev_timer_stop(loop, &client->timeout);
     *status = client->responses[ID_STATUS] ? client->responses[ID_STATUS]->round_status : NULL;
     *newest = client->responses[ID_NEWEST] ? client->responses[ID_NEWEST]->round_status : NULL;
+    return *status || client->is_standby;
 }
 
 /* ---- startup and shutdown ---- */
 
 enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, const struct config *config, uint32_t node,
-                                       struct err *err)
+                                       enum lookup_of process, struct err *err)
 {
     *out = NULL;
-    if (!config->node[node].snapshot_address.host[0])
+    if (!config->node[node].snapshot_address.host[0] ||
+        (process == LOOKUP_SECOND_SNAPSHOT_PROCESSES && !config->node[node].second_snapshot_address.host[0]))
         return MCOMP_OK;
     struct snapshot_status_client *client = calloc(1, sizeof *client);
     struct ev_loop *loop = client ? ev_loop_new(EVFLAG_AUTO) : NULL;
@@ -132,8 +137,7 @@ enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, cons
     ev_init(&client->timeout, timeout_cb);
     const struct dialler_callbacks calls = {
         .build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
-    enum mcomp_status code =
-        dialler_open(&client->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
+    enum mcomp_status code = dialler_open(&client->dialler, config, process, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
         *out = client;
     else

@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "server/monitor/process_status.h"
 
 /* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
 #define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22)
@@ -38,6 +39,7 @@ static void write_locked(struct persistent_state *state)
     struct err err;
     state->written = write_file(state, &err) == MCOMP_OK;
     state->problem[0] = 0;
+    process_status_set_state_unsafe(!state->written);
     if (state->written)
         return;
     /* sanitized, since clients can read it */

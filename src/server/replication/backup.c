@@ -12,6 +12,7 @@
 #include "base/varint.h"
 #include "copies.pb-c.h"
 #include "mcomp.pb-c.h"
+#include "net/daemon/rights.h"
 #include "net/wire/wire.h"
 #include "server/council/member.h"
 #include "server/gateway/gateway.h"
@@ -19,6 +20,8 @@
 #include "server/join/responder.h"
 #include "server/journal/follower.h"
 #include "server/migration/shared.h"
+#include "server/monitor/op_diagnose.h"
+#include "server/monitor/process_status.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/reply.h"
 #include "server/server.h"
@@ -299,13 +302,26 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.uptime_ms = (clock_mono_ns() - backup->started_ns) / 1000000u;
     status.connections = backup->count;
     status.connections_accepted = backup->accepted;
-    status.secure = tls_context_get_default() != NULL;
+    status.delay_ns = delay_worst_ns(&backup->delay, clock_mono_ns());
+    process_status_fill(&status);
     struct migration_status migration;
     status.migration = migration_get_status(NULL, backup->config, &migration);
     fill_copies(backup, &status, text);
     server_fill_journal(backup->config, &backup->journal.node, &status);
     membership_fill_status(&status, join_text);
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
+}
+
+static struct outgoing *build_diagnosis(const struct backup_conn *conn, uint64_t id)
+{
+    const struct identity *identity = channel_peer(&conn->stream.channel);
+    Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
+    char huge_pages[HUGE_PAGES_BYTES];
+    struct err err;
+    if (identity && !rights_admit_monitor(NULL, identity, &err))
+        return build_error(id, MCOMP_PERMISSION_DENIED, err.text);
+    diagnose_fill_local(conn->backup->config, &result, huge_pages);
+    return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_DIAGNOSE, &result);
 }
 
 /* ---- Recover requests: list or restore the snapshots on this machine ---- */
@@ -408,6 +424,8 @@ static struct outgoing *handle_client(struct backup_conn *conn, const uint8_t *b
     *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_query_snapshots(conn);
     if (*later)
         out = start_query(conn, request);
+    else if (request->op_case == MCOMP__V1__REQUEST__OP_DIAGNOSE)
+        out = build_diagnosis(conn, request->id);
     else
         out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status : build_redirect)(backup, request->id);
     mcomp__v1__request__free_unpacked(request, NULL);
@@ -495,6 +513,9 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
 {
     struct backup *backup = watcher->data;
     uint64_t now_ns = clock_mono_ns();
+    if (!backup->row.has_backup || !backup->partner) /* opening the memory blocks the loop on purpose */
+        backup->sweep_due_ns = 0;
+    delay_record(&backup->delay, &backup->sweep_due_ns, now_ns, (uint64_t)(SWEEP_S * 1e9));
     backup_journal_watch_disk(&backup->journal);
     backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {

@@ -14,6 +14,7 @@
 #include "mcomp.pb-c.h"
 #include "net/daemon/listener.h"
 #include "net/link/stream.h"
+#include "server/monitor/scheduling_delay.h"
 #include "server/replication/backup_journal.h"
 #include "server/replication/standby_copy.h"
 
@@ -53,7 +54,9 @@ struct backup {
     const struct journal_replay_progress *replay; /* borrowed; NULL unless the journal is being read */
     ev_timer sweep;                               /* Frees closed and idle connections. */
     uint32_t sweeps_without_primary;              /* Sweeps without a connection from the primary. */
-    ev_idle spin_watcher;                         /* Busy-polls while the primary's next message is expected soon. */
+    uint64_t sweep_due_ns;
+    struct delay delay;   /* How late the recent sweeps were. */
+    ev_idle spin_watcher; /* Busy-polls while the primary's next message is expected soon. */
     struct spin spin;
     struct backup_query query[BACKUP_QUERIES_MAX];
     ev_async answered;

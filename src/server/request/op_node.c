@@ -85,7 +85,7 @@ uint64_t status_reply_size(const struct wire_request *request)
                           : query->snapshot_addresses ? 2u
                                                       : 0u) *
                          GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
-    uint64_t texts = JOIN_TEXT_BYTES + sizeof(struct migration_status);
+    uint64_t texts = JOIN_TEXT_BYTES + ERR_TEXT_BYTES + sizeof(struct migration_status);
     return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) +
            addresses;
 }
@@ -122,6 +122,7 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->lost_ns = all.lost_ns;
     result->secure = all.secure;
     result->certificate_end_s = all.certificate_end_s;
+    result->ca_end_s = all.ca_end_s;
     result->partial = true;
     static _Thread_local struct migration_status mode_only; /* must live until this thread has encoded the result */
     result->migration = migration_get_status(NULL, node->config, &mode_only);
