@@ -10,11 +10,16 @@
 #define ADDRESS_TIMEOUT_S 3. /* time for one address to connect and answer the greeting before the next is tried */
 /* shorter limit if another process may serve the node; grows by a quarter per failure, for slow machines */
 #define FAILOVER_TIMEOUT_S .4
+/* time for the rest of a handshake in which the peer has responded; doubles with each timeout */
+#define HANDSHAKE_TIMEOUT_S 3.
+#define DOUBLINGS_MAX 3u
 #define KEEPALIVE_S 10 /* a peer that acknowledges nothing for this long is considered dead */
 #define BACKOFF_MIN_NS 50000000ull
 #define BACKOFF_MAX_NS 2000000000ull
 /* maximum backoff for a node with two processes, since failover is quick */
 #define BACKOFF_MAX_FAILOVER_NS 200000000ull
+#define FAILOVER_ATTEMPTS 25u /* after this many failures, it is an outage or overload rather than a failover */
+#define BACKOFF_MAX_OUTAGE_NS 1000000000ull
 
 /* ---- failures ---- */
 
@@ -44,7 +49,9 @@ static void report_lost(struct dialler_conn *dial, const struct err *err)
 {
     struct dialler *dialler = dial->dialler;
     struct err reported = *err;
-    uint64_t max_ns = dial->resolved.twofold ? BACKOFF_MAX_FAILOVER_NS : BACKOFF_MAX_NS;
+    uint64_t max_ns = !dial->resolved.twofold              ? BACKOFF_MAX_NS
+                      : dial->failures < FAILOVER_ATTEMPTS ? BACKOFF_MAX_FAILOVER_NS
+                                                           : BACKOFF_MAX_OUTAGE_NS;
     disconnect(dial);
     dialler_discard_queued(dialler, dial->node);
     dial->reuse_addresses =
@@ -78,6 +85,8 @@ static void handle_failure(struct dialler_conn *dial)
 static void failure_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events)
 {
     struct dialler_conn *dial = watcher->data;
+    if (!(events & EV_CUSTOM) && dial->has_responded && dial->timeouts < DOUBLINGS_MAX)
+        dial->timeouts++;
     if (!(events & EV_CUSTOM))
         err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s",
                 dial->connect_ns ? ", although it accepts connections" : "");
@@ -89,6 +98,8 @@ static void failure_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct dialler_conn *dial = arg;
+    if (dial->state == DIAL_OPEN)
+        dial->timeouts = 0;
     if (!ev_is_pending(&dial->failure_timer)) /* ignore frames once a failure is pending */
         dial->dialler->callbacks.frame(dial->dialler->callbacks.arg, dial->node, body, bytes);
 }
@@ -122,6 +133,7 @@ static void connect_next_address(struct dialler_conn *dial)
         size_t i = (dial->first_address + dial->next_address++) % resolved->count;
         dial->started_ns = clock_mono_ns();
         dial->connect_ns = 0;
+        dial->has_responded = false;
         if (connector_start(&dial->channel, &resolved->address[i], resolved->bytes[i], &dial->err) != MCOMP_OK)
             continue;
         ev_io_set(&dial->connecting, dial->channel.fd, EV_WRITE);
@@ -152,12 +164,26 @@ static void send_greeting(struct dialler_conn *dial)
     stream_send(&dial->stream, greeting);
 }
 
-static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
+/** Gives a peer that has responded in the TLS handshake more time. It is only slow, and starting over would cost both
+ *  sides another handshake. A TCP connection proves nothing, since the kernel accepts it for a frozen process, too. */
+static void extend_handshake(struct dialler_conn *dial)
+{
+    if (dial->has_responded || dial->dialler->address_timeout_s > 0)
+        return;
+    dial->has_responded = true;
+    ev_timer_stop(dial->dialler->loop, &dial->failure_timer);
+    ev_timer_set(&dial->failure_timer, HANDSHAKE_TIMEOUT_S * (1u << dial->timeouts), 0.);
+    ev_timer_start(dial->dialler->loop, &dial->failure_timer);
+}
+
+static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events)
 {
     struct dialler_conn *dial = watcher->data;
     ev_io_stop(loop, watcher);
     if (!dial->connect_ns)
         dial->connect_ns = clock_mono_ns() - dial->started_ns + 1;
+    if (events & EV_READ)
+        extend_handshake(dial);
     enum channel_step step = connector_step(&dial->channel, tls_context_get_default(), dial->node, &dial->err);
     if (step == CHANNEL_READY) {
         send_greeting(dial);
@@ -269,6 +295,17 @@ void dialler_drop(struct dialler *dialler, uint32_t node, const struct err *err)
 {
     if (dialler->dial[node].state != DIAL_CLOSED)
         report_lost(&dialler->dial[node], err);
+}
+
+void dialler_drop_if_overdue(struct dialler *dialler, uint32_t node, uint64_t waited_ns, uint64_t timeout_ns)
+{
+    struct dialler_conn *dial = &dialler->dial[node];
+    struct err err;
+    if (dial->state != DIAL_OPEN || waited_ns < timeout_ns << dial->timeouts)
+        return;
+    dial->timeouts += dial->timeouts < DOUBLINGS_MAX;
+    err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
+    report_lost(dial, &err);
 }
 
 bool dialler_should_log(struct dialler *dialler, uint32_t node, const struct err *err)

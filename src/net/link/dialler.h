@@ -43,6 +43,8 @@ struct dialler_conn {
     bool got_not_serving;   /* during this attempt, a process replied that it does not currently serve the node */
     bool reuse_addresses;   /* reuse the resolved addresses for the next attempt */
     uint32_t failures;      /* consecutive failed attempts */
+    uint32_t timeouts;      /* timeouts of a responding peer since its last frame on an open connection; capped */
+    bool has_responded;     /* the peer at the current address has responded in the TLS handshake */
     uint32_t reported;      /* bit set of the status codes reported since the node was last accepted */
     struct channel channel; /* owned; used until the connection and its TLS handshake are complete */
     uint64_t started_ns;    /* when the attempt at the current address started, monotonic */
@@ -119,6 +121,10 @@ void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *er
 /** Aborts the connection or connection attempt, if any, and calls `lost`. Must not be called from a dialler
  *  callback. */
 void dialler_drop(struct dialler *dialler, uint32_t node, const struct err *err);
+
+/** Drops an open connection, like dialler_drop(), if a response has taken `timeout_ns`. The timeout doubles with each
+ *  such drop, up to three times, until a response arrives, so that an overloaded peer can catch up. */
+void dialler_drop_if_overdue(struct dialler *dialler, uint32_t node, uint64_t waited_ns, uint64_t timeout_ns);
 
 /** Discards the frames that are queued for a node. The connection attempt continues. */
 void dialler_discard_queued(struct dialler *dialler, uint32_t node);

@@ -76,18 +76,6 @@ static bool may_poll(const struct council_poll *poll, uint32_t voter, uint64_t p
     return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].sent_ns + pause_ns;
 }
 
-/** Drops an open connection whose poll has timed out. Leaves handshakes alone, since a slow one would otherwise never
- *  complete. */
-static void drop_if_unresponsive(struct council_poll *poll, uint32_t voter)
-{
-    struct err err;
-    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 ||
-        clock_mono_ns() < poll->voter[voter].sent_ns + RECONNECT_TIMEOUT_NS)
-        return;
-    err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
-    dialler_drop(&poll->dialler, voter, &err);
-}
-
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct council_poll *poll = watcher->data;
@@ -98,8 +86,8 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
         poll->leader = UINT32_MAX;
     }
     for (uint32_t i = 0; i < poll->voters; i++) {
-        if (poll->leader == UINT32_MAX)
-            drop_if_unresponsive(poll, i);
+        if (poll->leader == UINT32_MAX && poll->voter[i].id != 0)
+            dialler_drop_if_overdue(&poll->dialler, i, clock_mono_ns() - poll->voter[i].sent_ns, RECONNECT_TIMEOUT_NS);
         if (may_poll(poll, i,
                      i == poll->leader            ? 0
                      : poll->leader == UINT32_MAX ? SEARCH_INTERVAL_NS

@@ -12,19 +12,21 @@
 #include "storage/segment/segment.h"
 
 #define START_S 2. /* response timeout before the node starts */
-#define LATER_S 1. /* response timeout while the node is serving */
+#define LATER_S 2. /* response timeout while the node is serving */
 #define RETRY_NS UINT64_C(1000000000)
+#define QUERIES_PER_RETRY 4u /* each further group of this many unanswered queries delays the retry by RETRY_NS */
 #define RECHECK_NS UINT64_C(60000000000) /* interval for checking whether the snapshots with the lost data are gone */
 #define QUERY_ID 1u
 
 /* ---- querying other nodes for snapshots of this node's data ---- */
 
 struct snapshot_evidence {
-    uint64_t oldest_ns;  /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
-    uint32_t round;      /* that snapshot's round; 0 if its server is too old to report it */
-    uint32_t node;       /* the node that has it */
-    uint32_t node_count; /* highest count that any node reported */
-    bool is_complete;    /* all nodes responded */
+    uint64_t oldest_ns;             /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
+    uint32_t round;                 /* that snapshot's round; 0 if its server is too old to report it */
+    uint32_t node;                  /* the node that has it */
+    uint32_t node_count;            /* highest count that any node reported */
+    uint32_t missing;               /* number of nodes that have not responded */
+    bool responded[GRID_NODES_MAX]; /* indexed by node; includes responses to earlier queries */
 };
 
 struct snapshot_query {
@@ -32,7 +34,7 @@ struct snapshot_query {
     struct ev_loop *loop; /* owned */
     ev_timer limit;
     struct snapshot_evidence *history; /* borrowed */
-    uint32_t waiting, failed;          /* number of nodes still pending, and that failed to respond */
+    uint32_t waiting;                  /* number of nodes still pending */
     bool *is_done;                     /* owned; indexed by node */
 };
 
@@ -41,7 +43,8 @@ static void finish_node(struct snapshot_query *survey, uint32_t node, bool respo
     if (survey->is_done[node])
         return;
     survey->is_done[node] = true;
-    survey->failed += !responded;
+    survey->history->responded[node] = responded;
+    survey->history->missing -= responded;
     if (--survey->waiting == 0)
         ev_break(survey->loop, EVBREAK_ALL);
 }
@@ -110,13 +113,11 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
     ev_break(loop, EVBREAK_ALL);
 }
 
-static void send_queries(struct snapshot_query *survey, uint32_t self, double seconds)
+static void send_queries(struct snapshot_query *survey, uint32_t self, uint32_t nodes, double seconds)
 {
-    uint32_t nodes = config_node_count(survey->dialler.config);
-    survey->waiting = nodes - 1;
-    survey->is_done[self] = true;
+    survey->waiting = survey->history->missing;
     for (uint32_t i = 0; i < nodes; i++) {
-        struct outgoing *query = i == self ? NULL : build_query(self);
+        struct outgoing *query = survey->history->responded[i] ? NULL : build_query(self);
         if (query)
             dialler_send(&survey->dialler, i, query);
     }
@@ -125,25 +126,29 @@ static void send_queries(struct snapshot_query *survey, uint32_t self, double se
     ev_run(survey->loop, 0);
 }
 
-/** Queries the home processes of all other nodes. Blocks for up to `seconds`, but only briefly if every machine
- *  responds or refuses the connection. */
-static void query_other_nodes(const struct config *config, uint32_t self, double seconds,
-                              struct snapshot_evidence *evidence)
+/** Queries the home processes of the nodes that have not confirmed this node's start yet. Blocks for up to `seconds`,
+ * but only briefly if every machine responds or refuses the connection. */
+static void query_other_nodes(const struct lost_memory *lost, double seconds, struct snapshot_evidence *evidence)
 {
+    const struct config *config = lost->config;
+    const uint32_t nodes = config_node_count(config);
     struct snapshot_query survey = {.history = evidence};
     const struct dialler_callbacks calls = {
         .build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
     struct err ignored;
-    *evidence = (struct snapshot_evidence){.is_complete = config_node_count(config) == 1};
-    if (evidence->is_complete)
+    *evidence = (struct snapshot_evidence){0};
+    for (uint32_t i = 0; i < nodes; i++) {
+        evidence->responded[i] = i == lost->node || lost->has_confirmed_start[i];
+        evidence->missing += !evidence->responded[i];
+    }
+    if (!evidence->missing)
         return;
     survey.loop = ev_loop_new(EVFLAG_AUTO);
     survey.is_done = calloc(GRID_NODES_MAX, sizeof *survey.is_done);
     if (survey.loop && survey.is_done &&
         dialler_open(&survey.dialler, config, LOOKUP_HOME_PROCESSES, survey.loop, FRAME_OVERHEAD_BYTES, &calls,
                      &ignored) == MCOMP_OK) {
-        send_queries(&survey, self, seconds);
-        evidence->is_complete = survey.waiting == 0 && survey.failed == 0;
+        send_queries(&survey, lost->node, nodes, seconds);
         dialler_close(&survey.dialler);
     }
     free(survey.is_done);
@@ -152,6 +157,14 @@ static void query_other_nodes(const struct config *config, uint32_t self, double
 }
 
 /* ---- acting on the result ---- */
+
+/** Excludes the nodes that have responded from later queries. If every node of a new grid queried all others until they
+ *  responded at the same time, the connections alone could keep the grid too busy for that. */
+static void record_confirmations(struct lost_memory *lost, const struct snapshot_evidence *evidence)
+{
+    for (uint32_t i = 0; i < GRID_NODES_MAX; i++)
+        lost->has_confirmed_start[i] = evidence->responded[i];
+}
 
 static void log_found_snapshot(const struct snapshot_evidence *evidence, enum log_level level, const char *what)
 {
@@ -185,7 +198,7 @@ enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struc
     local_snapshots_find_added(config, lost->node, &snapshot);
     evidence.oldest_ns = snapshot.history_ns;
     if (!evidence.oldest_ns)
-        query_other_nodes(config, lost->node, START_S, &evidence);
+        query_other_nodes(lost, START_S, &evidence);
     if (evidence.node_count > config_node_count(config) && config_listed_nodes(config) == config->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32
@@ -193,10 +206,12 @@ enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struc
                        "another node",
                        evidence.node_count, config->path, config->nodes);
     state->file_is_lost = evidence.oldest_ns != 0;
-    if (state->file_is_lost)
+    if (state->file_is_lost) {
         log_found_snapshot(&evidence, LOG_WARN, "that data counts as lost");
-    else if (!evidence.is_complete)
+    } else if (evidence.missing) {
+        record_confirmations(lost, &evidence);
         node_state_set_empty_start(state);
+    }
     return MCOMP_OK;
 }
 
@@ -223,11 +238,12 @@ uint64_t first_start_recheck(struct lost_memory *lost)
     bool is_lost;
     if (!zeros_ns)
         return 0;
-    query_other_nodes(lost->config, lost->node, LATER_S, &evidence);
+    query_other_nodes(lost, LATER_S, &evidence);
     if (!evidence.oldest_ns || !predates_memory(lost, &evidence, zeros_ns)) {
-        if (evidence.is_complete)
+        record_confirmations(lost, &evidence);
+        if (!evidence.missing)
             node_state_resolve_empty_start(&lost->state, false);
-        return evidence.is_complete ? 0 : RETRY_NS;
+        return evidence.missing ? RETRY_NS * (1 + evidence.missing / QUERIES_PER_RETRY) : 0;
     }
     if (lost->state.hides_old_data)
         return RECHECK_NS;

@@ -16,6 +16,8 @@ struct lost_memory {
     struct persistent_state state;
     struct journal_recovery journal;
     struct recovery *recovery; /* owned */
+    /* per node: it has reported that it has no snapshot from before this node's empty start (first_start.h) */
+    _Atomic bool has_confirmed_start[GRID_NODES_MAX];
     /* with two copies: gives the lost node to its other process; called on the recovery thread */
     void (*hand_over)(void *arg);
     void *hand_over_arg;

@@ -147,12 +147,9 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < config_node_count(peers->config); i++) {
         struct peer *peer = &peers->peer[i];
-        struct err err;
         uint64_t timeout_ns = peers->config->node[i].second_address.port ? FAILOVER_TIMEOUT_NS : RESPONSE_TIMEOUT_NS;
-        if (dialler_state(&peers->dialler, i) != DIAL_OPEN || peer->calls == 0 || now_ns < peer->active_ns + timeout_ns)
-            continue;
-        err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
-        dialler_drop(&peers->dialler, i, &err);
+        if (peer->calls > 0 && now_ns > peer->active_ns)
+            dialler_drop_if_overdue(&peers->dialler, i, now_ns - peer->active_ns, timeout_ns);
     }
 }
 

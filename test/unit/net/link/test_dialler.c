@@ -368,19 +368,36 @@ static void each_kind_of_failure_is_reported_once(void **state)
     assert_int_equal(fixture->logged_losses, 3);
 }
 
+static void timeout_doubles_until_the_peer_responds(void **state)
+{
+    static const uint64_t limits[] = {100, 200, 400, 800, 800};
+    struct fixture *fixture = *state;
+    struct dialler *dialler = &fixture->dialler;
+    name_peers = 2;
+    for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
+        dialler_connect(dialler, 0);
+        while (dialler_state(dialler, 0) != DIAL_OPEN)
+            ev_run(fixture->loop, EVRUN_ONCE);
+        dialler_drop_if_overdue(dialler, 0, limits[i] - 1, 100);
+        assert_int_equal(fixture->losses, i);
+        dialler_drop_if_overdue(dialler, 0, limits[i], 100);
+        assert_int_equal(fixture->losses, i + 1);
+    }
+    dialler_send(dialler, 0, byte_frame(7));
+    run_until(fixture, &fixture->replies, 1);
+    dialler_drop_if_overdue(dialler, 0, 100, 100);
+    assert_int_equal(dialler_state(dialler, 0), DIAL_CLOSED);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
-        TEST(name_is_looked_up_for_each_connection),
-        TEST(wrong_node_receives_only_the_handshake),
-        TEST(every_address_of_a_name_is_tried),
-        TEST(unresponsive_address_does_not_delay_the_next),
-        TEST(discarded_frames_are_not_sent),
-        TEST(unresolvable_name_is_reported),
-        TEST(each_kind_of_failure_is_reported_once),
-        TEST(either_of_two_processes_may_serve),
-        TEST(unreachable_processes_are_resolved_again),
+        TEST(name_is_looked_up_for_each_connection), TEST(wrong_node_receives_only_the_handshake),
+        TEST(every_address_of_a_name_is_tried),      TEST(unresponsive_address_does_not_delay_the_next),
+        TEST(discarded_frames_are_not_sent),         TEST(timeout_doubles_until_the_peer_responds),
+        TEST(unresolvable_name_is_reported),         TEST(each_kind_of_failure_is_reported_once),
+        TEST(either_of_two_processes_may_serve),     TEST(unreachable_processes_are_resolved_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
