@@ -34,7 +34,7 @@ enum mcomp_status migration_check_quota(struct migration_context *context, const
     struct err err;
     const struct config *config = acquire_quotas(context);
     enum mcomp_status status =
-        config ? quota_check(config->user, config->users, &context->directory, part->entry.info.name, more, &err)
+        config ? quota_check(config->user, config->users, NULL, &context->directory, part->entry.info.name, more, &err)
                : MCOMP_OK;
     rights_release_config(config);
     return status == MCOMP_OK ? status : region_set_error(&context->call, &err);

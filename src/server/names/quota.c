@@ -56,17 +56,24 @@ uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count
 }
 
 static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory,
-                                    struct quota_usage more, struct err *err)
+                                    struct quota_usage more, bool may_name, struct err *err)
 {
     char used[UNITS_TEXT_BYTES], quota[UNITS_TEXT_BYTES], needed[UNITS_TEXT_BYTES];
     const struct quota_usage usage = quota_get_usage(user, directory);
-    if (more.names > 0 && (uint64_t)usage.names + more.names > user->max_names)
+    bool lacks_names = more.names > 0 && (uint64_t)usage.names + more.names > user->max_names;
+    bool lacks_bytes = quota_round_up(more.bytes) > bytes_left(user, usage);
+    if (!may_name && (lacks_names || lacks_bytes))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                       "several users share this name, and one would exceed its quota of %s: drop something, or raise "
+                       "`%s` in mcomp.cfg; 'mcomp doctor' shows administrators each user's usage",
+                       lacks_names ? "names" : "memory", lacks_names ? "max_names" : "quota");
+    if (lacks_names)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
                        "user %s has %" PRIu32 " regions, and its quota of names is %" PRIu32
                        "%s: drop something, or raise "
                        "`max_names` in mcomp.cfg",
                        user->name, usage.names, user->max_names, more.names > 1 ? ", but each part needs one" : "");
-    if (quota_round_up(more.bytes) > bytes_left(user, usage))
+    if (lacks_bytes)
         return err_set(
             err, MCOMP_RESOURCE_EXHAUSTED,
             "user %s uses %s of its quota of %s, and needs %s more: drop something, or raise `quota` in mcomp.cfg",
@@ -75,14 +82,18 @@ static enum mcomp_status check_user(const struct config_user *user, const struct
     return MCOMP_OK;
 }
 
-enum mcomp_status quota_check(const struct config_user *users, size_t user_count,
+enum mcomp_status quota_check(const struct config_user *users, size_t user_count, const struct config_user *requester,
                               const struct region_directory *directory, const char *region_name,
                               struct quota_usage more, struct err *err)
 {
-    enum mcomp_status status = MCOMP_OK;
+    size_t owners = 0;
+    for (size_t i = 0; i < user_count; i++)
+        owners += patterns_match(&users[i].names, region_name);
+    bool is_owner = requester && patterns_match(&requester->names, region_name);
+    enum mcomp_status status = is_owner ? check_user(requester, directory, more, true, err) : MCOMP_OK;
     for (size_t i = 0; i < user_count && status == MCOMP_OK; i++) {
-        if (patterns_match(&users[i].names, region_name))
-            status = check_user(&users[i], directory, more, err);
+        if (&users[i] != requester && patterns_match(&users[i].names, region_name))
+            status = check_user(&users[i], directory, more, !requester && owners == 1, err);
     }
     return status;
 }

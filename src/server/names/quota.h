@@ -28,9 +28,10 @@ uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count
                               const struct region_directory *directory, const char *region_name);
 
 /** Checks that `more` fits into the quotas of all users whose `names` match the region. Asking for 0 bytes or 0 names
- *  always passes that limit. Errors: RESOURCE_EXHAUSTED; the message names the user, the setting and its use. */
+ *  always passes that limit. Errors: RESOURCE_EXHAUSTED; the message names the setting. It reveals the name and usage
+ * only of `requester`, or of the region's only owner if that is NULL. */
 MUST_CHECK enum mcomp_status quota_check(const struct config_user *users, size_t user_count,
-                                         const struct region_directory *directory, const char *region_name,
-                                         struct quota_usage more, struct err *err);
+                                         const struct config_user *requester, const struct region_directory *directory,
+                                         const char *region_name, struct quota_usage more, struct err *err);
 
 #endif

@@ -105,7 +105,8 @@ static enum mcomp_status check_quotas(struct change *change, const struct region
             : quota_count_new_regions(changed->info.bytes, change->request->parts ? change->request->parts : 1);
     change->shortage = LACKS_QUOTA;
     if (change->grant.rights->user &&
-        quota_check(change->config->user, change->config->users, directory, changed->info.name, more, err) != MCOMP_OK)
+        quota_check(change->config->user, change->config->users, change->grant.rights->user, directory,
+                    changed->info.name, more, err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
     change->shortage = LACKS_SLOT;
     if (!old && region_rules_check_slot(change->grant.rights, directory->header.slots, changed->slot, err) != MCOMP_OK)

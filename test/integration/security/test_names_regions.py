@@ -361,7 +361,8 @@ class Quotas(SharedGrid):
         self.expect(
             self.try_create("small", "small:more"), FULL, "user small uses 40 KiB of its quota of 40 KiB", "`quota`"
         )
-        self.expect(self.try_create("bank", "common"), FULL, "user small")
+        self.expect(self.try_create("bank", "common"), FULL, "several users share this name", "`quota`")
+        self.assertNotIn("small", str(self.try_create("bank", "common")))
         self.assertEqual(self.usage("small"), (40 * KIB, 10))
         for name in ("small:a", "small:b"):
             self.create("root", name)
