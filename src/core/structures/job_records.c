@@ -123,8 +123,15 @@ enum dict_status job_key_eval_assign(const struct dict *dict, const uint8_t *blo
     const struct dict_piece name = key_name(dict, key, key_bytes);
     uint64_t now_ms = now_us / US_PER_MS;
     uint64_t end_ms = period_ms ? job_period_end_ms(now_ms, period_ms) : 0;
-    const struct job_key_record record = {
+    struct job_key_record before;
+    struct job_key_record record = {
         {number, end_ms + (period_ms < RECORD_MARGIN_MS ? period_ms : RECORD_MARGIN_MS)}, now_ms, end_ms};
+    /* A job without a period must not let the current period have a second periodic job. */
+    if (period_ms == 0 && job_key_get(dict, block, key, key_bytes, &before) == DICT_DONE &&
+        now_ms < before.header.until_ms) {
+        record = before;
+        record.header.job = number;
+    }
     const struct dict_step step = record_step(dict, DICT_PUT, &name, &record, sizeof record);
     struct dict_step_result result;
     return dict_eval_step(block, 0, &step, now_us, change, &result);
@@ -133,10 +140,10 @@ enum dict_status job_key_eval_assign(const struct dict *dict, const uint8_t *blo
 bool job_key_is_in_use(const struct job_key_record *record, bool job_is_active, uint64_t period_ms, uint64_t now_us)
 {
     uint64_t now_ms = now_us / US_PER_MS;
-    if (record->end_ms == 0)
+    if (record->end_ms == 0 || period_ms == 0)
         return job_is_active;
     /* A schedule that was changed to a shorter period does not wait for the end of the longer one. */
-    return now_ms < record->end_ms && (period_ms == 0 || now_ms < job_period_end_ms(record->put_ms, period_ms));
+    return now_ms < record->end_ms && now_ms < job_period_end_ms(record->put_ms, period_ms);
 }
 
 /* ---- garbage ---- */

@@ -31,7 +31,7 @@ struct job_record_header {
 
 struct job_key_record {
     struct job_record_header header;
-    uint64_t put_ms; /* When the job was put. */
+    uint64_t put_ms; /* When the job was put; for a periodic key, its last periodic job. */
     uint64_t end_ms; /* End of the period in which it was put, or 0 if the key is not periodic. */
 };
 

@@ -282,11 +282,11 @@ class Periods(JobControlTestCase):
             "periods are counted from 1970",
         )
         self.commit("job_done", **self.job_ref(self.take()))
-        self.assertEqual(
-            [self.put_unique(b"k", period_ms=CENTURY_MS), self.put_unique(b"k"), self.get(key=b"k")],
-            [(1, False), (1, False), None],
-        )
-        for number in 2, 3:  # a shorter period applies at once, and a job that still waits does not keep the key
+        self.assertEqual([self.put_unique(b"k", period_ms=CENTURY_MS), self.get(key=b"k")], [(1, False), None])
+        self.assertEqual([self.put_unique(b"k"), self.put_unique(b"k")], [(2, True), (2, False)])
+        self.commit("job_done", **self.job_ref(self.take()))
+        self.assertEqual(self.put_unique(b"k", period_ms=CENTURY_MS), (2, False))
+        for number in 3, 4:  # a shorter period applies at once, and a job that still waits does not keep the key
             wait_until(lambda: self.put_unique(b"k", period_ms=20)[1])
             self.assertEqual(self.get(key=b"k")["number"], number)
 

@@ -222,9 +222,14 @@ static void test_periods(void **state UNUSED)
         assert_true(job_key_is_in_use(&plain, true, period_ms, put_us + 10000 * minute_us));
         assert_false(job_key_is_in_use(&plain, false, period_ms, put_us));
     }
-    for (uint64_t period_ms = 0; period_ms <= HOUR_MS; period_ms += HOUR_MS) {
-        assert_true(job_key_is_in_use(&hourly, false, period_ms, NOW_US + 60 * minute_us - 1));
-        assert_false(job_key_is_in_use(&hourly, true, period_ms, NOW_US + 60 * minute_us));
+    assign_key("hourly", 3, 0, put_us + minute_us);
+    const struct job_key_record records[] = {hourly, get_key("hourly")};
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(records[i].header.job, 2 + i);
+        assert_true(job_key_is_in_use(&records[i], false, HOUR_MS, NOW_US + 60 * minute_us - 1));
+        assert_false(job_key_is_in_use(&records[i], true, HOUR_MS, NOW_US + 60 * minute_us));
+        assert_false(job_key_is_in_use(&records[i], false, 0, put_us + minute_us));
+        assert_true(job_key_is_in_use(&records[i], true, 0, NOW_US + 60 * minute_us));
     }
     assert_true(job_key_is_in_use(&hourly, false, HOUR_MS / 4, NOW_US + 15 * minute_us - 1));
     assert_false(job_key_is_in_use(&hourly, false, HOUR_MS / 4, NOW_US + 15 * minute_us));
