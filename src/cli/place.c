@@ -7,6 +7,8 @@
 
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/snapshot.h"
+#include "client/regions/handle.h"
+#include "client/regions/range.h"
 #include "core/regions/directory.h"
 
 /** Copies the region name without its "+OFFSET" suffix. */
@@ -44,11 +46,13 @@ static enum cli_exit resolve_address(const struct cli *cli, uint64_t size, struc
     return CLI_DONE;
 }
 
-enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length)
+enum cli_exit place_open(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length,
+                         struct mcomp_region **region)
 {
     char name[MCOMP_REGION_NAME_BYTES];
-    struct mcomp_region *region;
+    struct mcomp_region *opened;
     struct mcomp_error error;
+    *region = NULL;
     if (!place->region) {
         uint64_t end;
         bool is_open_ended = __builtin_add_overflow(place->address, length && *length ? *length : 1, &end) ||
@@ -57,11 +61,34 @@ enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct ar
         return resolve_address(cli, mcomp_total_size(grid), place, length);
     }
     copy_region_name(place, name);
-    if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (mcomp_region_open(grid, name, &opened, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = resolve_offset(cli, mcomp_region_info(region), place, length);
+    enum cli_exit code = resolve_offset(cli, mcomp_region_info(opened), place, length);
+    if (code == CLI_DONE)
+        *region = opened;
+    else
+        mcomp_region_close(opened);
+    return code;
+}
+
+enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length)
+{
+    struct mcomp_region *region;
+    enum cli_exit code = place_open(cli, grid, place, length, &region);
     mcomp_region_close(region);
     return code;
+}
+
+enum mcomp_status place_confirm(struct mcomp_region *region, uint64_t address, uint64_t length, uint32_t timeout_ms,
+                                struct mcomp_error *error)
+{
+    uint64_t segment = mcomp_segment_size(region->grid), offset = place_offset(region, address);
+    bool is_current = true;
+    for (uint64_t node = address / segment; length > 0 && node <= (address + length - 1) / segment; node++)
+        is_current &= region_io_is_current(region->grid, (uint32_t)node, &region->epochs[node]);
+    enum mcomp_status status = is_current ? MCOMP_OK : region_check_part(region, offset, length, timeout_ms, error);
+    /* A restore may have shortened the region. */
+    return status == MCOMP_OK ? mcomp_region_address(region, offset, length, &address, error) : status;
 }
 
 static enum mcomp_status read_snapshot(void *self, uint64_t address, void *bytes, size_t length, struct err *err)

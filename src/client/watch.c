@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "client/operation_functions.h"
+#include "client/regions/handle.h"
+#include "client/regions/range.h"
 #include "client/submit.h"
 #include "mcomp_look.h"
 
@@ -47,6 +49,7 @@ struct part {
 struct mcomp_watch {
     struct mcomp *grid;        /* borrowed */
     struct mcomp_queue *queue; /* owned */
+    const struct region_epoch *epochs; /* borrowed; indexed by node, or NULL without a region */
     uint64_t address, length;
     uint8_t *bytes;            /* owned copy of the range */
     struct part *parts;        /* owned */
@@ -151,8 +154,11 @@ static enum mcomp_status ask(struct part *part, struct mcomp_error *error)
     if (part->refused) {
         if (error)
             *error = part->error;
+        part->refused = !part->watch->epochs || part->error.status != MCOMP_ABORTED;
         return part->error.status;
     }
+    if (part->watch->epochs)
+        part->query.request.region_epoch = region_io_request_epoch(&part->watch->epochs[part->node]);
     struct submission wanted = {.kind = WIRE_OP_WATCH, .node = part->node, .query = &part->query};
     enum mcomp_status status = submit_async(part->watch->queue, &wanted, LOST_AFTER_MS, complete, part, error);
     part->asked = status == MCOMP_OK;
@@ -343,6 +349,11 @@ enum mcomp_status mcomp_watch_open(struct mcomp *grid, uint64_t address, uint64_
     }
     *out = watch;
     return MCOMP_OK;
+}
+
+void region_guard_watch(const struct mcomp_region *region, struct mcomp_watch *watch)
+{
+    watch->epochs = region->epochs;
 }
 
 int mcomp_watch_fd(const struct mcomp_watch *watch)

@@ -17,6 +17,7 @@
 #include "cli/bench/bench_txn.h"
 #include "cli/interrupt.h"
 #include "cli/output/out.h"
+#include "cli/place.h"
 
 #define ASK_MOST 64u
 #define EVENTS_MAX 64
@@ -135,6 +136,32 @@ static bool is_over(struct bench *bench, uint64_t now_ns)
     return now_ns >= bench->end_ns || atomic_load_explicit(&bench->stop, memory_order_relaxed);
 }
 
+/** Returns true if the operations are transactions. An add to a region is one, because it must carry the region's epoch. */
+static bool uses_txn(const struct bench_plan *plan)
+{
+    return bench_is_txn(plan->op) || (plan->op == BENCH_ADD && plan->region);
+}
+
+/** Checks that the plan's region still has all addresses. */
+static enum mcomp_status confirm_region(const struct bench *bench, struct mcomp_error *error)
+{
+    const struct bench_plan *plan = bench->plan;
+    uint64_t length = plan->size * plan->places + (plan->op == BENCH_TXN2 ? mcomp_segment_size(bench->grid) : 0);
+    return place_confirm(plan->region, plan->address, length, plan->timeout_ms, error);
+}
+
+/** Returns true if an operation failed only because of a new region epoch, and so does not count. Stops the run if the region is gone. */
+static bool handle_new_epoch(struct worker *worker, enum mcomp_status status, const struct mcomp_txn *txn)
+{
+    if ((status != MCOMP_ABORTED && status != MCOMP_NOT_FOUND) || !worker->bench->plan->region || (txn && mcomp_txn_outcome(txn).outcome != MCOMP_TXN_NOT_DONE))
+        return false;
+    if (worker->failure == MCOMP_OK)
+        worker->failure = confirm_region(worker->bench, &worker->error);
+    if (worker->failure != MCOMP_OK)
+        atomic_store(&worker->bench->stop, true);
+    return true;
+}
+
 /* ---- asynchronous ---- */
 
 static void slot_done(void *arg, const struct mcomp_completion *completion);
@@ -148,16 +175,16 @@ static void slot_submit(struct slot *slot)
     struct mcomp_queue *queue = slot->lane->queue;
     enum mcomp_status status;
     slot->begin_ns = worker->now_ns;
-    if (bench_is_txn(plan->op)) {
+    if (uses_txn(plan)) {
         status = bench_txn_build(slot->txn, plan, mcomp_segment_size(worker->bench->grid), address, slot->buffer, &worker->error);
         if (status == MCOMP_OK)
             status = mcomp_queue_txn(queue, slot->txn, plan->timeout_ms, slot_done, slot, &worker->error);
     } else if (plan->op == BENCH_ADD)
         status = mcomp_queue_fetch_add(queue, address, 1, plan->timeout_ms, slot_done, slot, &worker->error);
     else if (choose_read(plan, random))
-        status = mcomp_queue_read(queue, address, slot->buffer, (size_t)plan->size, plan->timeout_ms, slot_done, slot, &worker->error);
+        status = place_submit(queue, plan->region, false, address, slot->buffer, (size_t)plan->size, plan->timeout_ms, slot_done, slot, &worker->error);
     else
-        status = mcomp_queue_write(queue, address, worker->value, (size_t)plan->size, plan->timeout_ms, slot_done, slot, &worker->error);
+        status = place_submit(queue, plan->region, true, address, worker->value, (size_t)plan->size, plan->timeout_ms, slot_done, slot, &worker->error);
     if (status != MCOMP_OK) {
         worker->failure = status;
         atomic_store(&worker->bench->stop, true);
@@ -172,7 +199,8 @@ static void slot_done(void *arg, const struct mcomp_completion *completion)
      * the latency of the operations that it ends, and added to those that it begins, so that no time is counted twice or never. */
     if (worker->now_ns == 0)
         worker->now_ns = clock_mono_ns();
-    count(worker, completion->status, slot->begin_ns, worker->now_ns);
+    if (!handle_new_epoch(worker, completion->status, slot->txn))
+        count(worker, completion->status, slot->begin_ns, worker->now_ns);
     if (!is_over(worker->bench, worker->now_ns))
         slot_submit(slot);
 }
@@ -268,16 +296,17 @@ static void run_calls(struct worker *worker)
         uint64_t random = next_random(&worker->random);
         uint64_t address = random_address(plan, random), begin_ns = now_ns;
         enum mcomp_status status;
-        if (bench_is_txn(plan->op))
+        if (uses_txn(plan))
             status = call_txn(worker, address, buffer);
         else if (plan->op == BENCH_ADD)
             status = mcomp_fetch_add(bench->grid, address, 1, &before, plan->timeout_ms, NULL);
         else if (choose_read(plan, random))
-            status = mcomp_read(bench->grid, address, buffer, (size_t)plan->size, plan->timeout_ms, NULL);
+            status = place_read(bench->grid, plan->region, address, buffer, (size_t)plan->size, plan->timeout_ms, NULL);
         else
-            status = mcomp_write(bench->grid, address, buffer, (size_t)plan->size, plan->timeout_ms, NULL);
+            status = place_write(bench->grid, plan->region, address, buffer, (size_t)plan->size, plan->timeout_ms, NULL);
         now_ns = clock_mono_ns();
-        count(worker, status, begin_ns, now_ns);
+        if (!handle_new_epoch(worker, status, worker->txn))
+            count(worker, status, begin_ns, now_ns);
     }
 }
 
@@ -326,7 +355,7 @@ static enum mcomp_status lane_open(struct worker *worker, struct lane *lane, uin
     for (uint32_t d = 0; d < plan->depth; d++) {
         lane->slots[d].lane = lane;
         lane->slots[d].buffer = memory + d * plan->size;
-        if (bench_is_txn(plan->op) && worker->failure == MCOMP_OK)
+        if (uses_txn(plan) && worker->failure == MCOMP_OK)
             worker->failure = mcomp_txn_begin(worker->bench->grid, &lane->slots[d].txn, &worker->error);
     }
     if (worker->failure == MCOMP_OK)
@@ -357,7 +386,7 @@ static enum mcomp_status worker_open(struct worker *worker, struct bench *bench,
     }
     for (size_t i = 0; i < bytes; i++)
         worker->memory[i] = bench_is_txn(plan->op) ? 0 : (uint8_t)(i * 131 + 7);
-    if (bench_is_txn(plan->op) && plan->synchronous)
+    if (uses_txn(plan) && plan->synchronous)
         worker->failure = mcomp_txn_begin(bench->grid, &worker->txn, &worker->error);
     if (worker->failure != MCOMP_OK)
         return worker->failure;
@@ -497,6 +526,8 @@ static enum mcomp_status open_and_run(struct bench *bench, struct worker *worker
     struct err err;
     for (uint32_t i = 0; i < plan->threads; i++)
         workers[i].epoll_fd = -1;
+    if (plan->region && confirm_region(bench, error) != MCOMP_OK)
+        return error->status;
     if (bench_is_txn(plan->op) && bench_txn_zero(bench->grid, plan, error) != MCOMP_OK)
         return error->status;
     for (uint32_t i = 0; i < plan->threads; i++) {

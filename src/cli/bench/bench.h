@@ -8,7 +8,7 @@
 
 #include "base/histogram.h"
 #include "cli/cli.h"
-#include "mcomp.h"
+#include "mcomp_region.h"
 
 enum bench_op { BENCH_READ, BENCH_WRITE, BENCH_ADD, BENCH_MIXED, BENCH_TXN, BENCH_TXN2, BENCH_MCAS };
 
@@ -19,6 +19,7 @@ enum bench_op { BENCH_READ, BENCH_WRITE, BENCH_ADD, BENCH_MIXED, BENCH_TXN, BENC
 /** What to do: checked by the caller. */
 struct bench_plan {
     enum bench_op op;
+    struct mcomp_region *region; /* contains all addresses; NULL unless a name was given */
     uint64_t size;        /* bytes of one operation; BENCH_ADD: 8; of transactions: see bench_txn.h */
     uint64_t address;     /* operations start at address + i·size, i at random */
     uint64_t places;      /* i < places; at least 1 */

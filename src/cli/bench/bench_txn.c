@@ -4,6 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cli/place.h"
+#include "client/regions/range.h"
+
 #define WORD_BYTES 8u
 
 enum mcomp_status bench_txn_zero(struct mcomp *grid, const struct bench_plan *plan, struct mcomp_error *error)
@@ -14,9 +17,9 @@ enum mcomp_status bench_txn_zero(struct mcomp *grid, const struct bench_plan *pl
         snprintf(error->text, sizeof error->text, "out of memory");
         return error->status = MCOMP_RESOURCE_EXHAUSTED;
     }
-    enum mcomp_status status = mcomp_write(grid, plan->address, zeros, length, plan->timeout_ms, error);
+    enum mcomp_status status = place_write(grid, plan->region, plan->address, zeros, length, plan->timeout_ms, error);
     if (status == MCOMP_OK && plan->op == BENCH_TXN2)
-        status = mcomp_write(grid, plan->address + mcomp_segment_size(grid), zeros, length, plan->timeout_ms, error);
+        status = place_write(grid, plan->region, plan->address + mcomp_segment_size(grid), zeros, length, plan->timeout_ms, error);
     free(zeros);
     return status;
 }
@@ -38,6 +41,10 @@ enum mcomp_status bench_txn_build(struct mcomp_txn *txn, const struct bench_plan
 {
     uint64_t second = address + (plan->op == BENCH_TXN2 ? segment_size : 0);
     mcomp_txn_reset(txn);
+    if (plan->region)
+        region_guard(plan->region, txn);
+    if (plan->op == BENCH_ADD)
+        return mcomp_txn_add(txn, address, 1, NULL, error);
     if (plan->op == BENCH_MCAS)
         return build_mcas(txn, address, buffer, error);
     enum mcomp_status status = mcomp_txn_compare(txn, address, buffer, WORD_BYTES, error);

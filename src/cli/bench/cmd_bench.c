@@ -93,6 +93,14 @@ static bool fit_txn(const struct cli *cli, const struct mcomp *grid, struct benc
     plan->places = plan->places < BENCH_TXN_PLACES_MAX ? plan->places : BENCH_TXN_PLACES_MAX;
     if (plan->op != BENCH_TXN2)
         return true;
+    if (plan->region) { /* the second half of each transaction is one segment further */
+        uint64_t room = mcomp_region_info(plan->region)->bytes - place_offset(plan->region, plan->address);
+        if (room < segment + BENCH_TXN_BYTES) {
+            (void)cli_quit(cli, CLI_FAILED, "--op txn2 would write beyond the region: use one that is longer than segment_size");
+            return false;
+        }
+        left = left < room - segment ? left : room - segment;
+    }
     if (left / BENCH_TXN_BYTES < plan->places)
         plan->places = left / BENCH_TXN_BYTES;
     if (plan->places > 0 && plan->address / segment + 1 < mcomp_total_nodes(grid))
@@ -109,7 +117,7 @@ static bool make_plan(const struct cli *cli, struct mcomp *grid, const struct be
 {
     uint64_t size = size_of(settings), span = settings->span;
     struct arg_place at = settings->at;
-    if (place_resolve(cli, grid, &at, &span) != CLI_DONE)
+    if (place_open(cli, grid, &at, &span, &plan->region) != CLI_DONE)
         return false;
     if (size > span) {
         struct err err;
@@ -119,6 +127,7 @@ static bool make_plan(const struct cli *cli, struct mcomp *grid, const struct be
     }
     *plan = (struct bench_plan){
         .op = (enum bench_op)settings->op,
+        .region = plan->region,
         .size = size,
         .address = at.address,
         .places = span / size,
@@ -233,9 +242,13 @@ static enum cli_exit bench_grid(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
     if (!make_plan(cli, grid, settings, &plan) || !have_descriptors(cli, grid, &plan))
-        return CLI_FAILED;
-    if (bench_run(grid, &plan, report, &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
+        code = CLI_FAILED;
+    else if (bench_run(grid, &plan, report, &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    mcomp_region_close(plan.region);
+    plan.region = NULL;
+    if (code != CLI_DONE)
+        return code;
     double local = measure_local(cli, &plan, report);
     if (cli->json)
         code = cli_json_done(cli, print_json(&plan, report, local));

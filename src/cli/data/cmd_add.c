@@ -24,12 +24,17 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct mcomp_error error = {0};
     struct arg_place at = settings->at;
     uint64_t before = 0;
-    enum cli_exit placed = at.region ? place_resolve(cli, grid, &at, &(uint64_t){8}) : CLI_DONE;
+    struct mcomp_region *region = NULL;
+    enum cli_exit placed = at.region ? place_open(cli, grid, &at, &(uint64_t){8}, &region) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
     grid_nodes_cover(cli, grid, at.address + 8);
     uint32_t timeout_ms = cli_timeout_ms(cli);
-    if (mcomp_fetch_add(grid, at.address, settings->delta, &before, timeout_ms, &error) != MCOMP_OK)
+    enum mcomp_status status =
+        region ? mcomp_region_fetch_add(region, settings->at.address, settings->delta, &before, timeout_ms, &error)
+               : mcomp_fetch_add(grid, at.address, settings->delta, &before, timeout_ms, &error);
+    mcomp_region_close(region);
+    if (status != MCOMP_OK)
         return cli_fail(cli, &error, true);
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o}", "address", output_json_number(at.address), "before",

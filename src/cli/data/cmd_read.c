@@ -36,11 +36,13 @@ static enum cli_exit read_grid(const struct cli *cli, struct mcomp *grid, const 
 {
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
-    enum cli_exit placed = place_resolve(cli, grid, &at, &length);
+    struct mcomp_region *region;
+    enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
     if (placed != CLI_DONE)
         return placed;
     struct transfer_plan plan = {
         .direction = TRANSFER_FROM_GRID,
+        .region = region,
         .address = at.address,
         .length = length,
         .piece = transfer_piece_atomic(grid),
@@ -51,9 +53,11 @@ static enum cli_exit read_grid(const struct cli *cli, struct mcomp *grid, const 
     struct transfer_result result;
     struct err err;
     byte_output_begin(output, cli, form, at.address, length, mcomp_segment_size(grid));
-    if (transfer_run(cli, grid, &plan, &result) != MCOMP_OK)
+    enum mcomp_status status = transfer_run(cli, grid, &plan, &result);
+    mcomp_region_close(region);
+    if (status != MCOMP_OK)
         return CLI_FAILED;
-    enum mcomp_status status = byte_output_end(output, result.end != TRANSFER_DONE ? &result.error : NULL, &err);
+    status = byte_output_end(output, result.end != TRANSFER_DONE ? &result.error : NULL, &err);
     struct cli without_json = *cli; /* the error is in the document already */
     without_json.json = false;
     if (result.end != TRANSFER_DONE)

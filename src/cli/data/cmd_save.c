@@ -40,7 +40,7 @@ struct saver {
     bool has_directory;
     uint8_t directory_header[REGION_HEADER_BYTES]; /* the header before the first piece was read */
     uint64_t address; /* grid address of the next piece */
-    struct mcomp_region *structure; /* owned; the saved region if it can migrate, else NULL */
+    struct mcomp_region *region; /* owned; NULL for plain addresses */
     struct region_directory regions; /* owned; the directory before the first piece was read, if the range is exactly the initial nodes */
 };
 
@@ -65,10 +65,10 @@ static enum mcomp_status report_migration(const char *name, struct mcomp_error *
 /** Fails the transfer if the structure has left its region, which is then zeroed. */
 static void check_structure_stayed(const struct cli *cli, struct mcomp *grid, const struct saver *saver, struct transfer_result *result)
 {
-    const struct mcomp_region_info *before = mcomp_region_info(saver->structure);
+    const struct mcomp_region_info *before = mcomp_region_info(saver->region);
     struct mcomp_region *now = NULL;
     enum mcomp_status status = mcomp_region_open(grid, before->name, &now, cli_timeout_ms(cli), &result->error);
-    if (status == MCOMP_OK && mcomp_region_info(now)->address != before->address)
+    if (status == MCOMP_OK && mcomp_region_info(now)->id == before->id && mcomp_region_info(now)->address != before->address)
         status = report_migration(before->name, &result->error);
     result->end = status == MCOMP_OK ? result->end : TRANSFER_GRID_FAILED;
     mcomp_region_close(now);
@@ -119,7 +119,8 @@ static enum cli_exit fill_file(const struct cli *cli, struct mcomp *grid, const 
     char what[TEXT_QUOTE_BYTES + 48];
     bool to_stdout = saver->file.fd == STDOUT_FILENO;
     enum mcomp_status status = transfer_run(cli, grid, plan, &result);
-    if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->structure)
+    if (status == MCOMP_OK && (result.end == TRANSFER_DONE || result.error.status == MCOMP_NOT_FOUND) && saver->region &&
+        region_is_structure_name(mcomp_region_info(saver->region)->name))
         check_structure_stayed(cli, grid, saver, &result);
     if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->regions.count > 0)
         check_parts_stayed(cli, grid, saver, &result);
@@ -153,7 +154,7 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
     struct structure found = {0};
     struct mcomp_error error;
     if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return CLI_DONE; /* place_resolve() says why */
+        return CLI_DONE; /* place_open() says why */
     bool is_spread = structure_inspect(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.is_part;
     mcomp_region_close(region);
     if (!is_spread)
@@ -196,14 +197,13 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
     enum cli_exit placed = at.region ? refuse_spread(cli, grid, at.region) : CLI_DONE;
-    if (at.region && region_is_structure_name(at.region)) /* if this fails, place_resolve() says why */
-        (void)!mcomp_region_open(grid, at.region, &saver->structure, cli_timeout_ms(cli), NULL);
     if (placed == CLI_DONE)
-        placed = place_resolve(cli, grid, &at, &length);
+        placed = place_open(cli, grid, &at, &length, &saver->region);
     if (placed != CLI_DONE)
         return placed;
     struct transfer_plan plan = {
         .direction = TRANSFER_FROM_GRID,
+        .region = saver->region,
         .address = at.address,
         .length = length,
         .piece = transfer_piece_bulk(grid),
@@ -241,7 +241,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
     enum cli_exit code = save_grid(cli, grid, settings, &saver);
-    mcomp_region_close(saver.structure);
+    mcomp_region_close(saver.region);
     region_directory_free(&saver.regions);
     mcomp_close(grid);
     return code;

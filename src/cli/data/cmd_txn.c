@@ -6,6 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
+#include "base/limits.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/commands.h"
@@ -14,6 +16,7 @@
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "client/regions/handle.h"
 #include "mcomp_txn.h"
 
 #define TEXT_BYTES_MAX (UINT64_C(64) << 20)
@@ -36,11 +39,13 @@ struct item {
     uint64_t address, length; /* bytes */
     uint8_t *bytes;           /* owned; COMPARE, WRITE: given; READ: room */
     uint64_t delta, before;   /* ADD */
+    struct mcomp_region *region; /* owned; NULL for a plain address */
 };
 
 struct script {
     struct item *items; /* owned */
     size_t count, capacity;
+    struct region_epoch epochs[GRID_NODES_MAX]; /* per node: the epoch in which the named regions existed */
 };
 
 static void script_free(struct script *script)
@@ -198,7 +203,7 @@ static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, stru
 {
     for (size_t i = 0; i < script->count; i++) {
         struct item *item = &script->items[i];
-        enum cli_exit placed = item->at.region ? place_resolve(cli, grid, &item->at, &item->length) : CLI_DONE;
+        enum cli_exit placed = item->at.region ? place_open(cli, grid, &item->at, &item->length, &item->region) : CLI_DONE;
         if (placed != CLI_DONE)
             return placed;
         item->address = item->at.address;
@@ -228,6 +233,40 @@ static enum mcomp_status add_items(struct mcomp_txn *txn, struct script *script,
         }
     }
     return status;
+}
+
+/** Checks that all named regions still exist. Records the first epoch seen for each node, so that any later change of owners rejects the commit. */
+static enum mcomp_status confirm_regions(const struct mcomp *grid, struct script *script, uint64_t deadline_ns, struct mcomp_error *error)
+{
+    uint64_t segment = mcomp_segment_size(grid);
+    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
+        script->epochs[node].remote = REGION_EPOCH_NONE;
+    for (const struct item *item = script->items; item < script->items + script->count; item++) {
+        if (!item->region || item->length == 0)
+            continue;
+        enum mcomp_status status = place_confirm(item->region, item->address, item->length, region_io_remaining_ms(deadline_ns), error);
+        if (status != MCOMP_OK)
+            return status;
+        for (uint64_t node = item->address / segment; node <= (item->address + item->length - 1) / segment; node++)
+            if (script->epochs[node].remote == REGION_EPOCH_NONE)
+                script->epochs[node].remote = item->region->epochs[node].remote;
+    }
+    return MCOMP_OK;
+}
+
+/** Commits, and tries again if a node's region epoch has changed. */
+static struct mcomp_txn_result commit(const struct cli *cli, struct mcomp *grid, struct script *script, struct mcomp_txn *txn, struct mcomp_error *error)
+{
+    struct mcomp_txn_result result = {.outcome = MCOMP_TXN_NOT_DONE};
+    uint64_t deadline_ns = region_io_deadline_ns(grid, cli_timeout_ms(cli));
+    enum mcomp_status status;
+    region_io_guard(txn, script->epochs);
+    do {
+        status = confirm_regions(grid, script, deadline_ns, error);
+        if (status == MCOMP_OK)
+            status = mcomp_txn_commit(txn, region_io_remaining_ms(deadline_ns), &result, error);
+    } while (status == MCOMP_ABORTED && result.outcome == MCOMP_TXN_NOT_DONE && clock_mono_ns() < deadline_ns);
+    return result;
 }
 
 /** Hexadecimal digits, pairs apart. The caller frees; NULL: no memory. */
@@ -374,7 +413,7 @@ static enum cli_exit perform(const struct cli *cli, struct mcomp *grid, struct s
         code = cli_fail(cli, &error, true);
     } else {
         mcomp_txn_attempts(txn, attempts);
-        (void)!mcomp_txn_commit(txn, cli_timeout_ms(cli), &result, &error); /* result has it */
+        result = commit(cli, grid, script, txn, &error);
         code = tell(cli, script, txn, &result, &error);
     }
     mcomp_txn_end(txn);
@@ -397,6 +436,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     } else if (cli_open(cli, 1, &grid) == MCOMP_OK) {
         code = find_places(cli, grid, &script);
         code = code == CLI_DONE ? perform(cli, grid, &script, (uint32_t)settings->attempts) : code;
+        for (size_t i = 0; i < script.count; i++)
+            mcomp_region_close(script.items[i].region);
         mcomp_close(grid);
     }
     script_free(&script);

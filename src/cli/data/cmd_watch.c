@@ -15,11 +15,11 @@
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "client/regions/range.h"
 #include "core/regions/format.h"
 #include "mcomp_look.h"
 #include "mcomp_region.h"
 
-#define FOLLOW_MS 1000 /* how often to check whether a structure has migrated */
 #define SHOWN_BYTES 8u /* of each side, in text */
 
 struct watch_settings {
@@ -51,8 +51,9 @@ struct watching {
     struct source until; /* length 0: none */
     uint64_t seen;       /* changes */
     struct mcomp *grid;
-    char structure[MCOMP_REGION_NAME_BYTES]; /* the watched region if it can migrate, else empty */
-    uint64_t address, length;                /* the watched range */
+    struct mcomp_region *region; /* owned; NULL for plain addresses */
+    uint64_t address, length;    /* the watched range */
+    bool is_unconfirmed;         /* the last check of the region got no response */
 };
 
 /* ---- printing ---- */
@@ -160,9 +161,51 @@ static bool wait_for_news(struct watching *watching)
 {
     struct pollfd fds[] = {{.fd = mcomp_watch_fd(watching->watch), .events = POLLIN}, {.fd = watching->interrupt.fd, .events = POLLIN},
                            {.fd = STDOUT_FILENO, .events = 0}};
-    while (poll(fds, 3, watching->structure[0] ? FOLLOW_MS : -1) < 0 && errno == EINTR)
+    while (poll(fds, 3, -1) < 0 && errno == EINTR)
         ;
     return !(fds[1].revents && interrupt_take(&watching->interrupt)) && !(fds[2].revents & OUT_GONE); /* nobody reads our output any more */
+}
+
+/** Moves the watch to the new address of a structure that has migrated. Returns NOT_FOUND if the region was dropped instead. */
+static enum mcomp_status follow_migration(struct watching *watching, struct mcomp_error *error)
+{
+    const struct mcomp_region_info *before = mcomp_region_info(watching->region);
+    struct mcomp_region *region;
+    struct mcomp_watch *moved;
+    uint64_t address;
+    enum mcomp_status status = mcomp_region_open(watching->grid, before->name, &region, cli_timeout_ms(watching->cli), error);
+    if (status != MCOMP_OK)
+        return status;
+    bool is_same = mcomp_region_info(region)->id == before->id && mcomp_region_info(region)->created_ns == before->created_ns;
+    status = is_same ? mcomp_region_address(region, watching->settings->at.address, watching->length, &address, error) : MCOMP_NOT_FOUND;
+    if (status == MCOMP_OK)
+        status = mcomp_watch_open(watching->grid, address, watching->length, &moved, error);
+    if (status != MCOMP_OK) {
+        mcomp_region_close(region);
+        return status;
+    }
+    cli_message(watching->cli, "%s has moved: now watching from 0x%" PRIx64 "; changes during the move are not shown", before->name, address);
+    region_guard_watch(region, moved);
+    mcomp_watch_close(watching->watch);
+    mcomp_region_close(watching->region);
+    watching->watch = moved;
+    watching->region = region;
+    watching->address = address;
+    return MCOMP_OK;
+}
+
+/** Checks the region after error->node has refused the watch. Returns OK if the watch may go on. It is refused again if the check got no response. */
+static enum mcomp_status confirm_region(struct watching *watching, struct mcomp_error *error)
+{
+    uint64_t node_end = (error->node + UINT64_C(1)) * mcomp_segment_size(watching->grid), end = watching->address + watching->length;
+    enum mcomp_status status = place_confirm(watching->region, (end < node_end ? end : node_end) - 1, 1, cli_timeout_ms(watching->cli), error);
+    if (status == MCOMP_NOT_FOUND && region_is_structure_name(mcomp_region_info(watching->region)->name))
+        status = follow_migration(watching, error);
+    bool is_unconfirmed = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    if (is_unconfirmed && !watching->is_unconfirmed)
+        cli_message(watching->cli, "%s; changes may be missed until it is back", error->text);
+    watching->is_unconfirmed = is_unconfirmed;
+    return is_unconfirmed ? MCOMP_OK : status;
 }
 
 /** All that there is to tell now. true: go on. */
@@ -172,6 +215,12 @@ static bool tell_all(struct watching *watching, enum cli_exit *code)
         struct mcomp_change change;
         struct mcomp_error error;
         enum mcomp_status status = mcomp_watch_next(watching->watch, 0, &change, &error);
+        if (status == MCOMP_ABORTED && watching->region && (status = confirm_region(watching, &error)) == MCOMP_OK) {
+            if (!interrupt_take(&watching->interrupt))
+                continue;
+            *code = CLI_INTERRUPTED;
+            return false;
+        }
         if (status == MCOMP_DEADLINE_EXCEEDED)
             return true;
         *code = status == MCOMP_OK ? CLI_DONE : cli_fail(watching->cli, &error, false);
@@ -187,36 +236,14 @@ static bool tell_all(struct watching *watching, enum cli_exit *code)
     }
 }
 
-/** Moves the watch if its structure has migrated. If the directory cannot be read now, the watch stays. */
-static enum cli_exit follow_migration(struct watching *watching)
-{
-    struct mcomp_region *region;
-    struct mcomp_watch *moved;
-    struct mcomp_error error;
-    if (!watching->structure[0] || mcomp_region_open(watching->grid, watching->structure, &region, cli_timeout_ms(watching->cli), &error) != MCOMP_OK)
-        return CLI_DONE;
-    uint64_t address = mcomp_region_info(region)->address + watching->settings->at.address;
-    mcomp_region_close(region);
-    if (address == watching->address)
-        return CLI_DONE;
-    if (mcomp_watch_open(watching->grid, address, watching->length, &moved, &error) != MCOMP_OK)
-        return cli_fail(watching->cli, &error, false);
-    cli_message(watching->cli, "%s has moved: now watching from 0x%" PRIx64 "; changes during the move are not shown", watching->structure, address);
-    mcomp_watch_close(watching->watch);
-    watching->watch = moved;
-    watching->address = address;
-    return CLI_DONE;
-}
-
 static enum cli_exit watch_range(struct watching *watching)
 {
     enum cli_exit code = CLI_DONE;
-    while (code == CLI_DONE && tell_all(watching, &code)) {
+    while (tell_all(watching, &code)) {
         if (is_reached(watching))
             return CLI_DONE;
         if (!wait_for_news(watching))
             return watching->interrupt.taken ? CLI_INTERRUPTED : cli_end_by_sigpipe();
-        code = follow_migration(watching);
     }
     return code;
 }
@@ -228,15 +255,15 @@ static enum cli_exit open_and_watch(struct watching *watching, struct mcomp *gri
     struct err err;
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
-    enum cli_exit placed = place_resolve(watching->cli, grid, &at, &length);
+    enum cli_exit placed = place_open(watching->cli, grid, &at, &length, &watching->region);
     if (placed != CLI_DONE)
         return placed;
     if (watching->until.length > length)
         return cli_quit(watching->cli, CLI_USAGE, "--until has %" PRIu64 " bytes, but only %" PRIu64 " are watched", watching->until.length, length);
     if (mcomp_watch_open(grid, at.address, length, &watching->watch, &error) != MCOMP_OK)
         return cli_fail(watching->cli, &error, false);
-    if (settings->at.region && region_is_structure_name(settings->at.region))
-        snprintf(watching->structure, sizeof watching->structure, "%.*s", (int)strcspn(settings->at.region, "+"), settings->at.region);
+    if (watching->region)
+        region_guard_watch(watching->region, watching->watch);
     watching->grid = grid;
     watching->address = at.address;
     watching->length = length;
@@ -264,6 +291,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {
         code = open_and_watch(&watching, grid);
+        mcomp_region_close(watching.region);
         mcomp_close(grid);
     }
     if (until)

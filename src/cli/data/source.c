@@ -112,13 +112,17 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     uint64_t length = source->length == TRANSFER_UNTIL_END ? 0 : source->length;
     if (source->length == TRANSFER_UNTIL_END && !at.region)
         grid_nodes_cover(cli, grid, UINT64_MAX);
-    enum cli_exit placed = place_resolve(cli, grid, &at, &length);
+    struct mcomp_region *region;
+    enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
     if (placed != CLI_DONE)
         return placed;
-    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
+        mcomp_region_close(region);
         return cli_fail_err(cli, &err);
+    }
     struct transfer_plan plan = {
         .direction = TRANSFER_TO_GRID,
+        .region = region,
         .address = at.address,
         .room = at.room,
         .length = source->length,
@@ -130,5 +134,6 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     };
     enum cli_exit code = run_transfer(cli, grid, &plan, source);
     interrupt_close(&interrupt);
+    mcomp_region_close(region);
     return code;
 }

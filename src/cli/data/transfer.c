@@ -18,6 +18,7 @@
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
+#include "cli/place.h"
 
 #define IN_FLIGHT_BYTES (UINT64_C(16) << 20) /* of all pieces together … */
 #define DEPTH_MIN 2u                         /* … but at least two, so that one moves while the other is filled */
@@ -225,11 +226,13 @@ static void submit_piece(struct transfer *transfer, struct piece *piece)
 {
     bool from_grid = transfer->plan->direction == TRANSFER_FROM_GRID;
     piece->state = PIECE_UNDER_WAY;
-    enum mcomp_status status =
-        from_grid ? mcomp_queue_read(transfer->queue, piece->address, piece->bytes, piece->length, transfer->timeout_ms, piece_completed, piece, &piece->error)
-                  : mcomp_queue_write(transfer->queue, piece->address, piece->bytes, piece->length, transfer->timeout_ms, piece_completed, piece,
-                                      &piece->error);
+    struct mcomp_region *region = transfer->plan->region;
+    enum mcomp_status status = region ? place_confirm(region, piece->address, piece->length, transfer->timeout_ms, &piece->error) : MCOMP_OK;
+    if (status == MCOMP_OK)
+        status = place_submit(transfer->queue, region, !from_grid, piece->address, piece->bytes, piece->length, transfer->timeout_ms, piece_completed,
+                              piece, &piece->error);
     if (status != MCOMP_OK) {
+        transfer->stopping = true;
         piece->state = PIECE_FAILED;
         piece->error.span_count = 1;
         piece->error.spans[0] = (struct mcomp_span){piece->address, piece->length, MCOMP_NOT_DONE};
@@ -258,6 +261,36 @@ static void submit_pieces(struct transfer *transfer, const struct local_view *vi
     mcomp_queue_flush(transfer->queue);
 }
 
+/** Repeats the spans of a piece that nodes rejected because their region epoch had changed. This fails if the region is gone. */
+static void repeat_rejected(struct transfer *transfer, struct piece *piece)
+{
+    struct mcomp_region *region = transfer->plan->region;
+    struct mcomp_error *failed = &piece->error, error;
+    for (struct mcomp_span *span = failed->spans; span < failed->spans + failed->span_count; span++) {
+        uint64_t offset = place_offset(region, span->address);
+        uint8_t *bytes = piece->bytes + (span->address - piece->address);
+        if (span->outcome == MCOMP_DONE)
+            continue;
+        if (span->outcome == MCOMP_MAYBE) { /* a write whose connection was lost must not be repeated */
+            failed->status = MCOMP_UNAVAILABLE;
+            return;
+        }
+        enum mcomp_status status = place_confirm(region, span->address, span->length, transfer->timeout_ms, &error);
+        if (status == MCOMP_OK) {
+            status = transfer->plan->direction == TRANSFER_FROM_GRID ? mcomp_region_read(region, offset, bytes, span->length, transfer->timeout_ms, &error)
+                                                                     : mcomp_region_write(region, offset, bytes, span->length, transfer->timeout_ms, &error);
+            span->outcome = status == MCOMP_OK ? MCOMP_DONE : MCOMP_MAYBE;
+        }
+        if (status != MCOMP_OK) {
+            memcpy(error.spans, failed->spans, sizeof error.spans);
+            error.span_count = failed->span_count;
+            *failed = error;
+            return;
+        }
+    }
+    piece->state = failed->span_count > 0 ? PIECE_DONE : PIECE_FAILED;
+}
+
 /** Hand on the pieces that are done, up to the first that is not. */
 static void retire_pieces(struct transfer *transfer)
 {
@@ -265,6 +298,8 @@ static void retire_pieces(struct transfer *transfer)
     uint64_t before = transfer->retired;
     while (transfer->retired < transfer->submitted) {
         struct piece *piece = &transfer->pieces[transfer->retired % transfer->depth];
+        if (piece->state == PIECE_FAILED && piece->error.status == MCOMP_ABORTED && transfer->plan->region && !transfer->interrupted)
+            repeat_rejected(transfer, piece);
         if (piece->state == PIECE_FAILED)
             transfer->stopping = true;
         if (piece->state != PIECE_DONE)

@@ -6,6 +6,7 @@
 
 #include "cli/cli.h"
 #include "cli/interrupt.h"
+#include "mcomp_region.h"
 
 enum transfer_direction { TRANSFER_FROM_GRID, TRANSFER_TO_GRID };
 
@@ -18,6 +19,7 @@ typedef enum mcomp_status (*transfer_move)(void *self, uint8_t *bytes, size_t *l
 
 struct transfer_plan {
     enum transfer_direction direction;
+    struct mcomp_region *region; /* borrowed; the region that contains the range, or NULL for plain addresses */
     uint64_t address;
     uint64_t length; /* bytes; TO_GRID: what is expected, for people, or TRANSFER_UNTIL_END */
     uint64_t room;   /* TO_GRID: bytes that may be written */

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/place.h"
+
 enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, const char *file)
 {
     struct err err;
@@ -31,6 +33,7 @@ enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, cons
 
 void byte_view_close(struct byte_view *view)
 {
+    mcomp_region_close(view->region);
     mcomp_close(view->grid);
     snapshot_reader_close(view->reader);
     *view = (struct byte_view){0};
@@ -42,6 +45,17 @@ enum mcomp_status byte_view_read(const struct byte_view *view, uint64_t address,
     struct mcomp_error error;
     if (view->reader)
         return snapshot_reader_read(view->reader, address, length, bytes, err);
-    enum mcomp_status status = mcomp_read(view->grid, address, bytes, length, view->timeout_ms, &error);
+    uint64_t from = address, to = address; /* The part of the range that is in the region. */
+    if (view->region) {
+        const struct mcomp_region_info *info = mcomp_region_info(view->region);
+        from = address > info->address ? address : info->address;
+        to = address + length < info->address + info->bytes ? address + length : info->address + info->bytes;
+    }
+    enum mcomp_status status = MCOMP_OK;
+    if (from != address || to != address + length)
+        status = mcomp_read(view->grid, address, bytes, length, view->timeout_ms, &error);
+    if (status == MCOMP_OK && from < to)
+        status = place_read(view->grid, view->region, from, (uint8_t *)bytes + (from - address), to - from,
+                            view->timeout_ms, &error);
     return status == MCOMP_OK ? status : err_set(err, status, "%s", error.text);
 }

@@ -4,12 +4,14 @@
 #define CLI_INSPECT_BYTE_VIEW_H
 
 #include "cli/cli.h"
+#include "mcomp_region.h"
 #include "storage/snapshot/file.h"
 
 /** A byte source. Exactly one of `grid` and `reader` is set while it is open. */
 struct byte_view {
     struct mcomp *grid;             /* Owned. */
     struct snapshot_reader *reader; /* Owned. */
+    struct mcomp_region *region;    /* Owned, or NULL. Reads that touch this region of `grid` fail once it is gone. */
     uint32_t timeout_ms;
     uint64_t size, segment_size; /* In bytes. */
     uint64_t directory_end;      /* Address at which the region directory ends. */

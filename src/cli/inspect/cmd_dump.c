@@ -78,7 +78,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (settings->beside)
         code = byte_view_open(&right, cli, settings->beside);
     if (code == CLI_DONE)
-        code = left.reader ? place_resolve_in_snapshot(cli, left.reader, &at, &length) : place_resolve(cli, left.grid, &at, &length);
+        code = left.reader ? place_resolve_in_snapshot(cli, left.reader, &at, &length) : place_open(cli, left.grid, &at, &length, &left.region);
     if (code == CLI_DONE && length > 0)
         code = screen ? dump_screen(cli, &left, settings->beside ? &right : NULL, at.address, length) : print(cli, &left, at.address, length);
     byte_view_close(&right);

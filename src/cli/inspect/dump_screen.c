@@ -13,6 +13,7 @@
 #include "cli/inspect/place_names.h"
 #include "cli/output/decode_word.h"
 #include "cli/output/screen.h"
+#include "cli/place.h"
 
 #define PERIOD_MS 500         /* how often live bytes are read again */
 #define ADDRESS_COLUMNS 14
@@ -323,7 +324,7 @@ static void edit(struct dump *dump)
     snprintf(question, sizeof question, "write %zu byte%s at 0x%" PRIx64 "? yes or no:", length, length == 1 ? "" : "s", dump->cursor);
     if (!screen_ask(&dump->screen, question, answer, sizeof answer) || strcmp(answer, "yes") != 0)
         snprintf(dump->message, sizeof dump->message, "nothing was written");
-    else if (mcomp_write(dump->side[0]->grid, dump->cursor, bytes, length, dump->side[0]->timeout_ms, &error) != MCOMP_OK)
+    else if (place_write(dump->side[0]->grid, dump->side[0]->region, dump->cursor, bytes, length, dump->side[0]->timeout_ms, &error) != MCOMP_OK)
         snprintf(dump->message, sizeof dump->message, "%s", error.text);
     else
         snprintf(dump->message, sizeof dump->message, "written");

@@ -31,4 +31,9 @@ MUST_CHECK enum mcomp_status region_open_verified(struct mcomp *grid, const char
  *  still own its memory. Unlike mcomp_region_fence(), this adds no comparison to the transaction. */
 void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn);
 
+/** Guards a new watch: mcomp_watch_next() fails with ABORTED unless the region is known to still own its memory on
+ *  error->node. The watch continues after region_check_part(). The region must outlive it. */
+struct mcomp_watch;
+void region_guard_watch(const struct mcomp_region *region, struct mcomp_watch *watch);
+
 #endif
