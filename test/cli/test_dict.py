@@ -48,6 +48,7 @@ class Dict(unittest.TestCase):
             ],
             ["1\n", "-4\n", "0.5\n"],
         )
+        self.assertEqual([self.output("add", "one", "r", "--", delta) for delta in (1, -1)], ["1.5\n", "0.5\n"])
         self.assert_fails(1, "not a number", "add", "one", "ana")
         self.assert_fails(2, "is not a number", "add", "one", "n", "many")
         self.assert_fails(2, "64 bits", "add", "one", "large", 1 << 63)

@@ -92,7 +92,6 @@ describe("dictionaries", () => {
             );
             await dict.set("text", "x", options);
             assert.equal((await failure(dict.add("text", 1, options))).status, "FAILED_PRECONDITION");
-            assert.equal((await failure(dict.add("n", 0.5, options))).status, "FAILED_PRECONDITION");
             assert.equal((await failure(dict.add("n", -(2n ** 63n), options))).status, "INVALID_ARGUMENT");
             assert.deepEqual([await dict.pop("n", options), await dict.pop("n", options)], [-3, undefined]);
             const all = new Map<string, number | string>();

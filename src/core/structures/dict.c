@@ -10,6 +10,7 @@
 #include "core/structures/siphash.h"
 
 #define US_PER_MS 1000u
+#define EXACT_INTEGER_MAX (INT64_C(1) << 53) /* A double holds all integers up to this. */
 #define CACHE_LINE_BYTES 64u
 #define PREFETCHED_LINES 3u        /* Cache lines to prefetch per entry; most entries fit into these. */
 #define PREFETCHED_BYTES_MAX 1280u /* The CPU prefetches the remainder of a longer entry by itself. */
@@ -558,6 +559,20 @@ static enum dict_status eval_remove(struct eval_context *eval)
     return DICT_DONE;
 }
 
+/** Converts a number to a real. Returns false for other values, and for integers that may lose digits. */
+static bool load_real(const struct dict_value *value, double *real)
+{
+    if (value->type == DICT_REAL) {
+        memcpy(real, value->data, sizeof *real);
+        return true;
+    }
+    if (value->type != DICT_INTEGER)
+        return false;
+    int64_t integer = (int64_t)le64_get(value->data);
+    *real = (double)integer;
+    return integer >= -EXACT_INTEGER_MAX && integer <= EXACT_INTEGER_MAX;
+}
+
 static enum dict_status eval_add(struct eval_context *eval)
 {
     const struct dict_value *delta = &eval->step->value;
@@ -565,13 +580,13 @@ static enum dict_status eval_add(struct eval_context *eval)
     uint64_t sum = le64_get(delta->data);
     if (eval->found.live) {
         fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
-        if (entry.value.type != delta->type)
-            return refuse_step(eval, DICT_TYPE);
         int64_t total;
-        double real, more;
-        if (delta->type == DICT_REAL) {
-            memcpy(&real, entry.value.data, sizeof real);
-            memcpy(&more, delta->data, sizeof more);
+        if (entry.value.type != DICT_INTEGER || delta->type != DICT_INTEGER) {
+            double real, more;
+            if (!load_real(&entry.value, &real) || !load_real(delta, &more) ||
+                (delta->type == DICT_INTEGER && !eval->step->accepts_real_sum))
+                return refuse_step(eval, DICT_TYPE);
+            entry.value.type = DICT_REAL;
             real += more;
             memcpy(&sum, &real, sizeof sum);
         } else if (__builtin_add_overflow((int64_t)le64_get(entry.value.data), (int64_t)sum, &total)) {
@@ -582,7 +597,7 @@ static enum dict_status eval_add(struct eval_context *eval)
     }
     le64_put(eval->change->sum, sum);
     eval->result->has_value = true;
-    const struct dict_value value = {delta->type, sizeof sum, eval->change->sum};
+    const struct dict_value value = {entry.value.type, sizeof sum, eval->change->sum};
     eval->result->value = value;
     return store_value(eval, &value, entry.expiry_ms);
 }
@@ -596,7 +611,7 @@ static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context
         if (entry.value.type != DICT_LIMIT)
             return refuse_step(eval, DICT_TYPE);
     }
-    limiter_allow(eval->step, eval->found.live ? &entry.value : NULL, eval->now_us, &state, eval->result);
+    limiter_allow(eval->step, eval->found.live ? &entry : NULL, eval->now_us, &state, eval->result);
     if (!eval->result->allowed)
         return DICT_DONE;
     return store_value(eval, &(struct dict_value){DICT_LIMIT, state.bytes, state.data},

@@ -356,6 +356,7 @@ struct dict_step {
     uint64_t expire_ms;      /* PUT, ADD, RENEW: time to live, at most DICT_EXPIRE_MS_MAX, or 0 for no expiry. */
     bool if_absent;          /* PUT, CHECK: refuse the step if the key exists. */
     bool if_present;         /* PUT, ADD: refuse the step if the key does not exist. */
+    bool accepts_real_sum;   /* ADD: an integer may be added to a real. */
     bool keep_expiry;        /* PUT: expire_ms applies only if the key does not exist. */
     uint64_t if_version;     /* PUT, REMOVE, CHECK: the required version, or 0 for any. */
     bool want_before;        /* PUT, REMOVE: return the previous value. */
@@ -428,8 +429,8 @@ MUST_CHECK enum dict_status dict_eval_plain_step(const uint8_t *block, uint32_t 
                                                  struct dict_change *change, struct dict_step_result *result);
 
 /** Sets result->allowed and retry_ms to what an ALLOW step would decide, and result->remaining to the calls that are
- *  allowed without that step. `state` is the key's value, of type DICT_LIMIT, or NULL if the key is absent. */
-void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us,
+ *  allowed without that step. `state` is the key's entry, of type DICT_LIMIT, or NULL if the key is absent. */
+void dict_peek(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us,
                struct dict_step_result *result);
 
 /** Like dict_eval_step(), for a step on a queue's block that follows the change `first`, which is not yet applied to

@@ -12,10 +12,15 @@ static uint64_t ms_rounded_up(uint64_t us)
     return (us + US_PER_MS - 1) / US_PER_MS;
 }
 
-/** Returns the time until the whole limit is available again. */
-static uint64_t time_until_reset(const struct dict_value *state, uint64_t now_us)
+/** Returns the time until the whole limit is available again. That is at most one period after the last allowed call,
+ *  even if that call had a longer period. The entry's version is never earlier than that call. */
+static uint64_t time_until_reset(const struct dict_entry *state, uint64_t period_us, uint64_t now_us)
 {
-    uint64_t free_us = state ? le64_get(state->data) : 0;
+    if (!state)
+        return 0;
+    uint64_t free_us = le64_get(state->value.data);
+    if (free_us > state->version && free_us - state->version > period_us)
+        free_us = state->version + period_us;
     return free_us > now_us ? free_us - now_us : 0;
 }
 
@@ -23,10 +28,10 @@ static uint64_t time_until_reset(const struct dict_value *state, uint64_t now_us
 
 /** Token bucket, stored as the time at which it is full again. Each token taken postpones that time by period / limit.
  *  The call is allowed if the time stays at most one period ahead. */
-static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+static void allow_by_bucket(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                             struct limiter_state *after, struct dict_step_result *result)
 {
-    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_reset(before, now_us);
+    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_reset(before, period_us, now_us);
     uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
     result->allowed = ahead_us <= period_us && share_us <= period_us - ahead_us;
     if (result->allowed)
@@ -65,9 +70,9 @@ static void add_record(struct sliding_window *window, uint64_t time_us, uint32_t
 
 /** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so all used tokens
  *  become one record, which leaves the window when the bucket would be full. */
-static void load_bucket(struct sliding_window *window, const struct dict_value *state, uint32_t limit)
+static void load_bucket(struct sliding_window *window, const struct dict_entry *state, uint32_t limit)
 {
-    uint64_t ahead_us = time_until_reset(state, window->end_us);
+    uint64_t ahead_us = time_until_reset(state, window->period_us, window->end_us);
     ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
     uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
     if (count > 0)
@@ -77,20 +82,20 @@ static void load_bucket(struct sliding_window *window, const struct dict_value *
                    count);
 }
 
-static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_value *state,
+static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_entry *state,
                         uint64_t now_us)
 {
     window->period_us = step->period_ms * US_PER_MS;
     window->end_us = now_us;
     window->total = window->length = 0;
-    if (!state || state->bytes == DICT_NUMBER_BYTES) {
+    if (!state || state->value.bytes == DICT_NUMBER_BYTES) {
         load_bucket(window, state, step->limit);
         return;
     }
-    const uint8_t *end = state->data + state->bytes;
+    const uint8_t *end = state->value.data + state->value.bytes;
     uint64_t newest_us = le64_get(end - DICT_WINDOW_RECORD_BYTES);
     window->end_us = newest_us > now_us ? newest_us : now_us;
-    for (const uint8_t *at = state->data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES)
+    for (const uint8_t *at = state->value.data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES)
         add_record(window, le64_get(at), le32_get(at + sizeof(uint64_t)));
 }
 
@@ -130,7 +135,7 @@ static uint64_t time_when_total_drops_to(const struct sliding_window *window, ui
     return record->time_us + window->period_us + 1;
 }
 
-static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+static void allow_by_window(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                             struct limiter_state *after, struct dict_step_result *result)
 {
     struct sliding_window window;
@@ -147,13 +152,13 @@ static void allow_by_window(const struct dict_step *step, const struct dict_valu
     result->remaining = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
 }
 
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+void limiter_allow(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                    struct limiter_state *after, struct dict_step_result *result)
 {
     (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, result);
 }
 
-void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us,
+void dict_peek(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us,
                struct dict_step_result *result)
 {
     struct limiter_state after;

@@ -16,9 +16,9 @@ struct limiter_state {
 };
 
 /** Decides whether the step is allowed, and sets result->allowed, remaining and retry_ms. If it is allowed, *after is
- *  the state to store. `before` is the key's state, or NULL if it has none. Either algorithm accepts the state of the
+ *  the state to store. `before` is the key's entry, or NULL if it has none. Either algorithm accepts the state of the
  *  other one. */
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us,
+void limiter_allow(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                    struct limiter_state *after, struct dict_step_result *result);
 
 #endif

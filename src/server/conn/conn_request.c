@@ -80,6 +80,8 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
     conn->caller.hello_done = true;
     conn->takes_farewell |= hello->takes_farewell;
     conn->caller.supports_growth = hello->supports_growth;
+    /* Go's Dict.Add returns an int64, and would report a real sum as 0. */
+    conn->caller.has_typed_sums = strncmp(hello->library, "mcomp-go/", strlen("mcomp-go/")) == 0;
     connected_users_set_hello(&conn->user, hello);
     conn_note_unusual(conn);
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], name[TEXT_QUOTE_BYTES];

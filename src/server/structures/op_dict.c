@@ -332,7 +332,7 @@ enum execute_result run_dict_peek(const struct executor *executor, const struct 
     reply->position = value.position;
     if (found && value.entry.value.type != DICT_LIMIT)
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, DICT_NO_LIMITER_TEXT);
-    dict_peek(&step, found ? &value.entry.value : NULL, value.time.now_us, &decision);
+    dict_peek(&step, found ? &value.entry : NULL, value.time.now_us, &decision);
     Mcomp__V1__Allowance result = allowance_message(&decision);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_PEEK, &result);
 }

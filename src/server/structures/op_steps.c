@@ -406,6 +406,7 @@ static enum execute_result run_single_step(const struct executor *executor, cons
     struct err err;
     /* check_steps() has accepted it. */
     MC_ASSERT(step_parse(executor->node, execute->items->steps[0], &step, &err) == MCOMP_OK);
+    step.dict.accepts_real_sum = !reply->caller->has_typed_sums;
     struct step_txn txn = {.steps = &step,
                            .step_count = 1,
                            .owner = reply->caller->owner,
@@ -439,6 +440,7 @@ enum execute_result run_steps(const struct executor *executor, const struct wire
     for (uint32_t i = 0; txn.steps && i < txn.step_count; i++) {
         /* check_steps() has accepted it. */
         MC_ASSERT(step_parse(executor->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK);
+        txn.steps[i].dict.accepts_real_sum = !reply->caller->has_typed_sums;
         txn.answer_bytes += txn.steps[i].answer_bytes;
     }
     txn.answer = arena_alloc(executor->arena, txn.answer_bytes);

@@ -92,7 +92,6 @@ static void test_calls(void)
     EXPECT(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(-5), 0, &value, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(3), 0, &value, T, &error));
     CHECK(value_equals(&value, mcomp_integer(-2)));
-    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_add(one, "n", 1, mcomp_real(1), 0, NULL, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_text("1"), 0, NULL, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_integer(INT64_MIN), 0, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_dict_add(one, "r", 1, mcomp_real(0.5), 0, &value, T, &error));

@@ -53,7 +53,13 @@ class Steps(DictionaryTestCase):
         self.commit("dict_check", b"ana", if_version=version)
         self.assertEqual(self.refusal("dict_check", b"ana"), PRESENT)
         self.assertEqual(self.commit("dict_add", b"ana", integer=-10)["sum"], {"integer": -3})
-        self.assertEqual(self.refusal("dict_add", b"ana", real=1.0), TYPE)
+        for delta, total in (
+            ({"integer": 10}, {"integer": 10}),
+            ({"real": 0.5}, {"real": 10.5}),
+            ({"integer": 1}, {"real": 11.5}),
+        ):
+            self.assertEqual(self.commit("dict_add", b"most", **delta)["sum"], total)
+        self.assertEqual(self.refusal("dict_add", b"most", integer=2**53 + 1), TYPE)
         self.commit("dict_put", b"most", value={"integer": 2**63 - 1})
         self.assertEqual(self.refusal("dict_add", b"most", integer=1), RANGE)
         renewed = self.commit("dict_renew", b"ana", expire_ms=10**9)["entry"]

@@ -399,7 +399,7 @@ bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, DICT_NO_LIMITER_TEXT);
         return false;
     }
-    dict_peek(&step, found ? &entry.value : NULL, structure.now_us, &decision);
+    dict_peek(&step, found ? &entry : NULL, structure.now_us, &decision);
     *result = allowance_message(&decision);
     return true;
 }

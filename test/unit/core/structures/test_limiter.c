@@ -96,6 +96,27 @@ static void changing_the_mode_forgets_no_counts(void **state)
     assert_true(allow(DICT_ALLOW, 1, 10, NOW_US + 6 * SECOND_US));
 }
 
+static void a_shorter_period_applies_at_once(void **state)
+{
+    (void)state;
+    for (uint8_t modes = 0; modes < 4; modes++) {
+        struct dict_step step = {.kind = modes & 1 ? DICT_ALLOW_STRICT : DICT_ALLOW,
+                                 .key = &modes,
+                                 .key_bytes = 1,
+                                 .count = 10,
+                                 .limit = 10,
+                                 .period_ms = PERIOD_MS};
+        assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
+        step.kind = modes & 2 ? DICT_ALLOW_STRICT : DICT_ALLOW;
+        step.period_ms = 1000;
+        assert_int_equal(region_execute(&region, &step, NOW_US + 1), DICT_DONE);
+        assert_false(region.answer.allowed);
+        assert_int_equal(region.answer.retry_ms, 1000);
+        assert_int_equal(region_execute(&region, &step, NOW_US + 1 + SECOND_US), DICT_DONE);
+        assert_true(region.answer.allowed);
+    }
+}
+
 static void other_values_are_refused(void **state)
 {
     (void)state;
@@ -170,6 +191,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_largest_limit_does_not_overflow, open_region, close_region),
         cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
         cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
+        cmocka_unit_test_setup_teardown(a_shorter_period_applies_at_once, open_region, close_region),
         cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
     return cmocka_run_group_tests(tests, NULL, NULL);
