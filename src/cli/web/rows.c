@@ -15,15 +15,20 @@
 #define ROWS_MAX 100u
 #define TIMEOUT_MS 5000u
 #define KEY_BYTES_MAX 4096u
-#define SCAN_BYTES_MAX (16u << 20) /* bytes of non-failed jobs scanned for one page */
+#define SCAN_BYTES_MAX (16u << 20) /* bytes of jobs scanned for the non-failed ones of one page */
+#define SORTED_FAILED_MAX 200u    /* more failed jobs are paged in the node's order, since sorting means fetching all */
+#define NODE_CURSOR_MARK 'n'      /* starts a cursor in that order */
+#define REFRESH_BYTES_PER_MS 256u /* average rates at which an open page may make the node send and count jobs */
+#define REFRESH_JOBS_PER_MS 25u
 #define JOB_OVERHEAD_BYTES 32u
 #define RANK_SHIFT 60 /* a job's sort key is its state's rank, shifted by this, plus its number */
 
 /** A page of rows under construction. */
 struct row_page {
     const struct rows_query *query;
-    json_t *json, *rows; /* the response object, and its array of rows, which it owns */
-    uint64_t cursor;     /* 0 for the first page */
+    json_t *json, *rows;  /* the response object, and its array of rows, which it owns */
+    uint64_t cursor;      /* 0 for the first page */
+    uint64_t node_cursor; /* position among the failed jobs in the node's order, or 0 */
     size_t value_limit;
     struct mcomp_error error;
 };
@@ -127,7 +132,7 @@ struct job_scan {
     uint64_t key[ROWS_MAX + 1]; /* sort keys of the rows; the extra one detects a next page */
     unsigned rank;              /* rank of the requested state, or RANKS for all */
     uint64_t number;            /* requested job number, or 0 for all */
-    uint64_t scanned, scanned_bytes;
+    uint64_t scanned, scanned_bytes, failed_bytes;
 };
 
 static unsigned job_rank(const struct mcomp_job *job)
@@ -136,6 +141,12 @@ static unsigned job_rank(const struct mcomp_job *job)
            : job->state == MCOMP_JOB_TAKEN   ? RANK_TAKEN
            : job->state == MCOMP_JOB_WAITING ? RANK_WAITING
                                              : RANK_DELAYED;
+}
+
+static json_t *build_job_row(const struct row_page *page, const struct mcomp_job *job)
+{
+    return json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[job_rank(job)],
+                     "attempts", (json_int_t)job->attempts, "value", values_format(&job->value, page->value_limit));
 }
 
 /** Inserts a row for the job if it belongs on the page. Returns the row, which the page owns, or NULL. */
@@ -150,20 +161,17 @@ static json_t *insert_job(struct job_scan *scan, const struct mcomp_job *job)
         return NULL;
     if (count > ROWS_MAX)
         json_array_remove(rows, --count);
-    if (json_array_insert_new(rows, at,
-                              json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state",
-                                        rank_names[job_rank(job)], "attempts", (json_int_t)job->attempts, "value",
-                                        values_format(&job->value, scan->page->value_limit))) != 0)
+    if (json_array_insert_new(rows, at, build_job_row(scan->page, job)) != 0)
         return NULL;
     memmove(scan->key + at + 1, scan->key + at, (count - at) * sizeof *scan->key);
     scan->key[at] = key;
     return json_array_get(rows, at);
 }
 
-static void insert_job_with_details(void *arg, const struct mcomp_job_info *info)
+/** Adds the key and the failure to a job's row, which may be NULL. */
+static void add_details(struct job_scan *scan, json_t *row, const struct mcomp_job_info *info)
 {
-    struct job_scan *scan = arg;
-    json_t *row = insert_job(scan, &info->job);
+    scan->failed_bytes += info->job.value.bytes + JOB_OVERHEAD_BYTES;
     if (row && info->key_bytes)
         json_object_set_new(row, "job_key", values_to_json_text(info->key, info->key_bytes, scan->page->value_limit));
     if (row && info->job.state == MCOMP_JOB_FAILED) {
@@ -173,23 +181,71 @@ static void insert_job_with_details(void *arg, const struct mcomp_job_info *info
     }
 }
 
+static void insert_job_with_details(void *arg, const struct mcomp_job_info *info)
+{
+    add_details(arg, insert_job(arg, &info->job), info);
+}
+
+static void append_job(void *arg, const struct mcomp_job_info *info)
+{
+    struct job_scan *scan = arg;
+    json_t *row = build_job_row(scan->page, &info->job);
+    add_details(scan, row, info);
+    json_array_append_new(scan->page->rows, row);
+}
+
 static int visit_unfailed_job(void *arg, const struct mcomp_job *job)
 {
     struct job_scan *scan = arg;
-    if (job->state == MCOMP_JOB_FAILED)
-        return 0;
     if (scan->scanned_bytes > SCAN_BYTES_MAX) {
         json_object_set_new(scan->page->json, "scanned", json_integer((json_int_t)scan->scanned));
         return 1;
     }
-    scan->scanned++;
     scan->scanned_bytes += job->value.bytes + JOB_OVERHEAD_BYTES;
+    if (job->state == MCOMP_JOB_FAILED)
+        return 0;
+    scan->scanned++;
     if (scan->rank == RANKS || scan->rank == job_rank(job))
         (void)insert_job(scan, job);
     return 0;
 }
 
+/** Fetches one page of failed jobs in the node's order. If `has_others` is set, the other jobs follow the last page. */
+static enum mcomp_status page_failed_jobs(struct job_scan *scan, struct mcomp_jobs *jobs, bool has_others)
+{
+    struct row_page *page = scan->page;
+    enum mcomp_status code =
+        mcomp_jobs_list(jobs, 1, ROWS_MAX, &page->node_cursor, append_job, scan, TIMEOUT_MS, &page->error);
+    if (page->node_cursor)
+        json_object_set_new(page->json, "next", json_sprintf("%c%" PRIu64, NODE_CURSOR_MARK, page->node_cursor));
+    else if (has_others)
+        json_object_set_new(page->json, "next", number_text((uint64_t)RANK_TAKEN << RANK_SHIFT));
+    return code;
+}
+
 /** Scans the failed jobs, which the node filters, and then the others if the page is not full. */
+static enum mcomp_status fill_job_page(struct job_scan *scan, struct mcomp_jobs *jobs,
+                                       const struct mcomp_jobs_counts *counts)
+{
+    struct row_page *page = scan->page;
+    const uint64_t others[] = {[RANK_TAKEN] = counts->taken,
+                               [RANK_WAITING] = counts->waiting,
+                               [RANK_DELAYED] = counts->delayed,
+                               [RANKS] = counts->taken + counts->waiting + counts->delayed};
+    bool has_failed = (scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED &&
+                      counts->failed > 0;
+    enum mcomp_status code = MCOMP_OK;
+    if (has_failed && (page->node_cursor || counts->failed > SORTED_FAILED_MAX))
+        return page_failed_jobs(scan, jobs, others[scan->rank] > 0);
+    if (has_failed)
+        code = mcomp_jobs_list(jobs, 1, 0, &(uint64_t){0}, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK && others[scan->rank] > 0 && json_array_size(page->rows) <= ROWS_MAX)
+        code = mcomp_jobs_scan(jobs, 0, visit_unfailed_job, scan, TIMEOUT_MS, &page->error);
+    if (json_array_remove(page->rows, ROWS_MAX) == 0)
+        json_object_set_new(page->json, "next", number_text(scan->key[ROWS_MAX - 1]));
+    return code;
+}
+
 static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *jobs)
 {
     struct row_page *page = scan->page;
@@ -205,13 +261,10 @@ static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *job
         code = job_queue_visit(jobs, scan->number, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
         return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
     }
-    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED &&
-        counts.failed > 0)
-        code = mcomp_jobs_list(jobs, 1, 0, &(uint64_t){0}, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
-    if (code == MCOMP_OK && scan->rank != RANK_FAILED && json_array_size(page->rows) <= ROWS_MAX)
-        code = mcomp_jobs_scan(jobs, 0, visit_unfailed_job, scan, TIMEOUT_MS, &page->error);
-    if (json_array_remove(page->rows, ROWS_MAX) == 0)
-        json_object_set_new(page->json, "next", number_text(scan->key[ROWS_MAX - 1]));
+    code = fill_job_page(scan, jobs, &counts);
+    uint64_t pause_ms = (scan->scanned_bytes + scan->failed_bytes) / REFRESH_BYTES_PER_MS +
+                        (counts.failed + counts.taken + counts.waiting + counts.delayed) / REFRESH_JOBS_PER_MS;
+    json_object_set_new(page->json, "pause_ms", json_integer((json_int_t)pause_ms));
     return code;
 }
 
@@ -293,7 +346,9 @@ static enum mcomp_status list_rows(struct row_page *page)
     const char *kind = query->kind ? query->kind : "";
     if (!query->name)
         return reject(page, "name is missing, or is not a string");
-    if (query->cursor && !parse_number(query->cursor, &page->cursor))
+    bool is_node_cursor = query->cursor && query->cursor[0] == NODE_CURSOR_MARK && strcmp(kind, "jobs") == 0;
+    if (query->cursor &&
+        !parse_number(query->cursor + is_node_cursor, is_node_cursor ? &page->node_cursor : &page->cursor))
         return reject(page, "cursor: use \"next\" of the previous page");
     if (strcmp(kind, "dict") == 0)
         return list_dict(page);

@@ -323,11 +323,21 @@ class Api(unittest.TestCase):
             self.assertEqual(
                 (page["rows"], page["counts"]), ([], {"failed": 130, "taken": 0, "waiting": 140, "delayed": 0})
             )
+            page = web.json("rows", kind="jobs", name="mails", state="waiting", cursor=0)
             self.assertLess(page["scanned"], 140, "a long queue is not scanned to its end")
+            self.assertGreater(page["pause_ms"], 60000, "nor at each refresh")
             self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
             self.assertEqual(
                 len(web.json("rows", kind="jobs", name="mails", id=numbers[-1])["rows"][0]["value"]), 1000000
             )
+            many = client.jobs("many", attempts=1)
+            for _ in range(250):
+                many.put("x" * 2560)
+                many.take(wait=PATIENCE_S).retry()
+            many.put("waiting")
+            self.assertLess(web.json("rows", kind="jobs", name="many")["pause_ms"], 1100, "only 100 are fetched")
+            rows = self.read_pages(web, kind="jobs", name="many")
+            self.assertCountEqual([int(row["id"]) for row in rows], range(1, 252))
 
     def test_failed_jobs_are_retried_and_removed(self) -> None:
         with Grid(segment_size="8MiB") as grid, Web(grid, "--write") as web, Web(grid) as read_only:

@@ -11,6 +11,14 @@ test("what cannot be seen, or turns the text around, is escaped", () => {
     assert.equal(escapeText("x".repeat(300), 10), `${"x".repeat(10)}…`);
 });
 
+test("joiners stay in the words and emoji that need them", () => {
+    const scotland = "\u{1f3f4}\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f}";
+    for (const text of ["کتاب\u200cها", "क्\u200dष", "👩🏽\u200d🚀", "🏳\ufe0f\u200d🌈", scotland])
+        assert.equal(escapeText(text), text);
+    assert.equal(escapeText("ad\u200dmin \u200c"), "ad\\u200dmin \\u200c");
+    assert.equal(escapeText("a🚀", 2), "a…");
+});
+
 test("regions of a dictionary on several nodes belong together", () => {
     assert.equal(baseName("dict-12/visitors"), "dict/visitors");
     for (const name of ["dict/visitors", "dict-x/visitors", "jobs/dict-1/x", "dict-1"])

@@ -17,6 +17,8 @@ import {
 const STATES = ["failed", "taken", "waiting", "delayed"];
 // a prefix search may read the whole dictionary, so it is repeated only after this multiple of its duration
 const SEARCH_PAUSE_FACTOR = 100;
+// if a long queue is refreshed less often than this, the page shows the time of its data
+const STALE_MS = 3000;
 
 /** Escapes text for a <pre> element, keeping its line breaks. @param {string} text */
 const escapeLines = (text) =>
@@ -430,7 +432,7 @@ export function createRowsView(kind, name, caption, reload) {
         entries = table("Entries"),
         remark = el("p", {className: "muted small", role: "status"});
     const pager = createPager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);
-    let resting = {request: "", until_ms: 0}; // the last prefix search, and when to repeat it
+    let resting = {request: "", until_ms: 0}; // the last costly request, and when to repeat it
     const restart = () => {
         resting.until_ms = 0;
         pager.reset();
@@ -439,7 +441,10 @@ export function createRowsView(kind, name, caption, reload) {
     const listing = {dict: createDictListing, jobs: createJobListing, log: createLogListing}[kind](
         query,
         restart,
-        reload,
+        () => {
+            resting.until_ms = 0;
+            reload();
+        },
     );
     return {
         nodes: [...listing.controls, remark, pager.node, entries],
@@ -453,14 +458,18 @@ export function createRowsView(kind, name, caption, reload) {
             if (!isCurrent()) return;
             resting = {
                 request,
-                until_ms: "prefix" in values ? start_ms + SEARCH_PAUSE_FACTOR * (performance.now() - start_ms) : 0,
+                until_ms:
+                    "prefix" in values
+                        ? start_ms + SEARCH_PAUSE_FACTOR * (performance.now() - start_ms)
+                        : start_ms + (page.pause_ms ?? 0),
             };
             const [title, text] = listing.draw(page, entries);
-            setText(caption, title);
+            setText(caption, page.pause_ms > STALE_MS && !grid.moment ? `${title}, as of ${clock(now())}` : title);
             setText(remark, text);
             pager.update(page.next);
             // the jobs of this page were retried or removed
-            if (page.rows.length === 0 && kind === "jobs" && "cursor" in values) restart();
+            if (page.rows.length === 0 && kind === "jobs" && "cursor" in values && !page.next && !("scanned" in page))
+                restart();
         },
     };
 }

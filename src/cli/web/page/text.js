@@ -63,14 +63,25 @@ export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
 /** Formats an address in hexadecimal. @param {number} address @param {number} [digits] */
 export const hex = (address, digits = 8) => `0x${address.toString(16).padStart(digits, "0")}`;
 
+/** Invisible characters that belong to ordinary text: joiners in the scripts that use them and in emoji, and the tags of
+ *  regional flags. Elsewhere they would make different keys look alike. */
+const SPELLING = [
+    /(?<=[\p{L}\p{M}])(?<![\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}\p{sc=Han}])[\u200c\u200d]/u,
+    /(?<=[\p{L}\p{N}])[\u200c\u200d](?=\p{sc=Arabic})/u,
+    /(?<=[\p{Extended_Pictographic}\p{Emoji_Modifier}])\u200d(?=\p{Extended_Pictographic})/u,
+    /\u{1f3f4}[\u{e0061}-\u{e007a}]{5}\u{e007f}/u,
+];
+const INVISIBLE = new RegExp(`(${SPELLING.map(({source}) => source).join("|")})|[\\p{Cc}\\p{Cf}\\p{Zl}\\p{Zp}]`, "gu");
+
 /** Truncates untrusted text, and escapes invisible and bidirectional control characters.
  *  @param {string} text
  *  @param {number} [limit] in characters */
 export function escapeText(text, limit = 200) {
-    const cut = text.length > limit ? `${text.slice(0, limit)}…` : text;
+    const cut = text.length > limit ? `${text.slice(0, limit).replace(/\p{Surrogate}$/u, "")}…` : text;
     return cut.replace(
-        /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
-        (c) => `\\u${(c.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`,
+        INVISIBLE,
+        (c, /** @type {string | undefined} */ spelling) =>
+            spelling ?? `\\u${(c.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`,
     );
 }
 
